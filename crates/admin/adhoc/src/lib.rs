@@ -42,7 +42,7 @@ use protocol::{
     Condition, Jid, StanzaError, ns,
     xep::disco::{Identity, Info, Item, Items},
 };
-use router::{Context, Feature, IqPayload, IqResult, Request, Session, To, Xep, async_trait};
+use router::{Context, Feature, IqPayload, IqResult, IqTarget, Request, Session, Xep, async_trait};
 
 use running::RunningCommands;
 use table::Command;
@@ -156,8 +156,8 @@ impl Feature for Commands {
 
     fn iq_payloads(&self) -> &'static [IqPayload] {
         &[
-            (To::Host, "command", ns::COMMANDS),
-            (To::OwnAccount, "command", ns::COMMANDS),
+            (IqTarget::Host, "command", ns::COMMANDS),
+            (IqTarget::OwnAccount, "command", ns::COMMANDS),
         ]
     }
 
@@ -175,7 +175,7 @@ impl Feature for Commands {
     /// Handles discovery of the command list (XEP-0050 §2.2) and of individual commands (§2.3).
     async fn handle_disco_node(&self, node: &str, request: &Request) -> Option<IqResult> {
         let is_ours = node == ns::COMMANDS || table::find(node).is_some();
-        if request.to == To::AnyAccount || !is_ours {
+        if request.to == IqTarget::AnyAccount || !is_ours {
             return None;
         }
         let caller = self.caller(request).await;

@@ -4,7 +4,7 @@ use std::{collections::VecDeque, sync::Arc};
 
 use parking_lot::Mutex;
 use protocol::{Stanza, StanzaError, ns};
-use router::{Context, Flow, Router, Service, async_trait};
+use router::{Context, Router, RoutingState, Service, async_trait};
 
 use crate::{
     test_cluster::across_nodes::{self, StoryCluster},
@@ -107,7 +107,7 @@ impl FakeRemoteServers {
 
 #[async_trait]
 impl Service for FakeRemoteServers {
-    async fn receive(&self, _cx: &Context, flow: &mut Flow<'_>) -> Result<(), StanzaError> {
+    async fn receive(&self, _cx: &Context, flow: &mut RoutingState<'_>) -> Result<(), StanzaError> {
         self.0.lock().push_back(flow.take_stanza());
         Ok(())
     }

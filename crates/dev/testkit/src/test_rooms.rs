@@ -9,7 +9,7 @@ use std::{
 use im::RoomArchives;
 use muc::{LiveSettings, Ownership, RoomArchive, RoomClaim, RoomClaimOutcome, Rooms, RoomsFeature, Settings};
 use parking_lot::Mutex;
-use router::{Account, Context, Feature, Router, Session, SharingChange, async_trait};
+use router::{Account, Context, Feature, Router, Session, SharedGroupChange, async_trait};
 
 use crate::{
     test_cluster::ClusterHarness,
@@ -214,7 +214,7 @@ impl Feature for RoomFeature {
         }
     }
 
-    async fn sharing_changed(&self, cx: &Context, change: &SharingChange) {
+    async fn sharing_changed(&self, cx: &Context, change: &SharedGroupChange) {
         if let Some(rooms) = self.0.get() {
             rooms.sharing_changed(cx, change).await;
         }

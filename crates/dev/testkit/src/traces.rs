@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use jiff::Timestamp;
-use router::{FoundStep, Router, TraceQuery, TraceSearchResult};
+use router::{Router, TraceQuery, TraceSearchResult, TracedStep};
 
 use crate::test_router::jid;
 
@@ -28,7 +28,7 @@ pub async fn find_since(router: &Arc<Router>, parties: [&str; 2], since: Timesta
 /// Steps are formatted as `name(resource)[detail]`. The detail is truncated at the first colon, and empty parts are
 /// omitted.
 pub async fn trace_summaries(router: &Arc<Router>, one: &str, other: &str) -> Vec<String> {
-    let step = |step: &FoundStep| {
+    let step = |step: &TracedStep| {
         let detail = step.detail.split(':').next().unwrap_or_default();
         let text = format!("{}({})[{detail}]", step.step.as_str(), step.resource);
         text.replace("()", "").replace("[]", "")

@@ -12,8 +12,8 @@ use std::{collections::HashMap, sync::Arc};
 use base::limits::{Bound, Budget, Limit, Unit};
 use protocol::{Condition, Element, Jid, MessageType, Stanza, StanzaError, ns};
 use router::{
-    Account, Accounts, Core, Flow, Hosts, Router, Services, SessionTable, Tracer, TrustPolicy, Verdict, catch_panic,
-    unavailable, with_database_timeout,
+    Account, Accounts, Core, Hosts, Router, RoutingState, Services, SessionTable, Tracer, TrustPolicy, Verdict,
+    catch_panic, database_stanza_error, with_database_timeout,
 };
 use storage::{HELD_RETENTION_DAYS, HeldMessage, HeldMessageSource, HeldSender, Storage, StorageError, StrangerPolicy};
 
@@ -114,7 +114,7 @@ impl Quarantine {
         message: &Stanza,
     ) -> Result<(), StanzaError> {
         let stored = self.store_held(account, author, message).await;
-        stored.map_err(|error| unavailable("holding a message", &error))??;
+        stored.map_err(|error| database_stanza_error("holding a message", &error))??;
         self.tracer.trace(message, router::Step::Held);
         // The message is already stored, so a failed notice must not cause a bounce.
         log_failure(self.send_notice(router, account).await);
@@ -233,7 +233,7 @@ impl Quarantine {
             return false;
         };
         self.tracer.trace(&stanza, router::Step::Released);
-        let mut flow = Flow::new(stanza, None);
+        let mut flow = RoutingState::new(stanza, None);
         flow.held_id = Some(message.id);
         // The recipient asked for this message, so mark it as already charged to exempt it from the offline quota for
         // strangers.
@@ -243,7 +243,7 @@ impl Quarantine {
 
     /// Routing stage that releases a stranger's held messages once the user makes that stranger a contact, for example
     /// by writing to them.
-    pub fn release_for_contacts<'a>(&'a self, router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
+    pub fn release_for_contacts<'a>(&'a self, router: &'a Arc<Router>, flow: &'a mut RoutingState<'_>) -> Verdict<'a> {
         let (Some(sender), true) = (flow.sender_session, flow.may_add_contact) else {
             return Verdict::Continue;
         };

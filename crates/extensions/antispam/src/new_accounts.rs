@@ -9,8 +9,8 @@ use std::{sync::Arc, time::Duration};
 use base::limits::{Bound, Limit, Unit};
 use protocol::{Condition, Element, ErrorType, IqType, Jid, Kind, MessageType, PresenceType, Stanza, StanzaError, ns};
 use router::{
-    Account, Accounts, ContentBarrier, Core, Flow, Hosts, NewAccountLimits, Router, Services, Session, StanzaView,
-    TrustPolicy, Verdict, should_store, unavailable, with_database_timeout,
+    Account, Accounts, ContentBarrier, Core, Hosts, NewAccountLimits, Router, RoutingState, Services, Session,
+    StanzaView, TrustPolicy, Verdict, database_stanza_error, should_store, with_database_timeout,
 };
 use storage::{NewAccountCharge, Storage, StorageError};
 
@@ -75,7 +75,7 @@ impl NewAccountQuotas {
     }
 
     /// Routing stage that limits how many new recipients a new account or guest may write to per hour.
-    pub fn limit_recipients<'a>(&'a self, _router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
+    pub fn limit_recipients<'a>(&'a self, _router: &'a Arc<Router>, flow: &'a mut RoutingState<'_>) -> Verdict<'a> {
         let Some(sender) = flow.sender_session else {
             return Verdict::Continue;
         };
@@ -120,7 +120,7 @@ impl NewAccountQuotas {
             }
             sender.add_cost(QUERY_COST);
             let within_quota = with_database_timeout(self.count_recipient(sender, limits, to, is_auto_reply)).await;
-            if !within_quota.map_err(|error| unavailable("counting a new recipient", &error))? {
+            if !within_quota.map_err(|error| database_stanza_error("counting a new recipient", &error))? {
                 let account_kind = if account.is_anonymous { "guests" } else { "new accounts" };
                 let max = limits.recipients_per_hour;
                 let text = format!("{account_kind} can write to at most {max} new addresses per hour; try again later");
@@ -230,7 +230,7 @@ impl NewAccountQuotas {
             Ok(!self.accounts.is_new_account(account).await? || accounts.charge_new_account_quota(&charge).await?)
         };
         let within_quota = with_database_timeout(within_quota).await;
-        within_quota.map_err(|error| unavailable("checking new-account limits", &error))
+        within_quota.map_err(|error| database_stanza_error("checking new-account limits", &error))
     }
 
     fn reject(&self, account: &Account, limit: &'static Limit, text: String) -> StanzaError {

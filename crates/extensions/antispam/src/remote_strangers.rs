@@ -8,8 +8,8 @@ use std::sync::Arc;
 use base::limits::{Bound, KeyedRate, Limit, Rate, Unit};
 use protocol::{Condition, IqType, Jid, Kind, MessageType, PresenceType, StanzaError};
 use router::{
-    Account, ContentBarrier, Core, Flow, Router, Services, StanzaView, Tracer, Trust, TrustPolicy, Verdict,
-    is_solicited, over_quota, should_store,
+    Account, ContentBarrier, Core, Router, RoutingState, Services, StanzaView, Tracer, Trust, TrustPolicy, Verdict,
+    is_solicited, over_quota_error, should_store,
 };
 use tokio::time::Instant;
 
@@ -140,7 +140,7 @@ impl RemoteStrangerLimiter {
     }
 
     /// Routing stage that rate-limits stanzas from remote strangers.
-    pub fn limit_rate<'a>(&'a self, _router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
+    pub fn limit_rate<'a>(&'a self, _router: &'a Arc<Router>, flow: &'a mut RoutingState<'_>) -> Verdict<'a> {
         self.admit_remote_stranger(flow, flow.recipient.as_deref()).into()
     }
 
@@ -150,7 +150,7 @@ impl RemoteStrangerLimiter {
     ///
     /// # Errors
     /// Returns `resource-constraint` if the sender has reached a limit.
-    fn admit_remote_stranger(&self, flow: &Flow<'_>, account: Option<&Account>) -> Result<bool, StanzaError> {
+    fn admit_remote_stranger(&self, flow: &RoutingState<'_>, account: Option<&Account>) -> Result<bool, StanzaError> {
         let needs_charge = flow.sender_session.is_none() && flow.hops == 0 && !flow.is_quota_charged && !flow.is_bounce;
         let is_remote = |sender: &&Jid| needs_charge && !self.services.is_local(sender.domain());
         let relayed_for = self.relayed_for(flow, account).filter(is_remote);
@@ -197,13 +197,13 @@ impl RemoteStrangerLimiter {
         self.tracer.trace_flow(flow, router::Step::RateExceeded);
         // Use the quota error for a relayed message, because rooms do not pass any other error back to the author.
         if relayed_for.is_some() {
-            return Err(over_quota());
+            return Err(over_quota_error());
         }
         Err(StanzaError::with_text(Condition::ResourceConstraint, text))
     }
 
     /// Returns the user on whose behalf a local service is relaying an unsolicited message, such as an invitation.
-    fn relayed_for<'f>(&self, flow: &'f Flow<'_>, account: Option<&Account>) -> Option<&'f Jid> {
+    fn relayed_for<'f>(&self, flow: &'f RoutingState<'_>, account: Option<&Account>) -> Option<&'f Jid> {
         let initiator = flow.initiator.as_ref()?;
         let message = &flow.stanza;
         let is_unsolicited = matches!(message.kind, Kind::Message(_))

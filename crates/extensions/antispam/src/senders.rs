@@ -11,7 +11,7 @@ use std::{collections::HashMap, sync::Arc, time::Duration};
 use base::limits::{Bound, KeyedRate, Limit, Rate, Unit};
 use protocol::{Jid, Kind, PresenceType, Stanza};
 use router::{
-    Account, ContentBarrier, Core, Flow, Forwarder, Hosts, Router, StanzaView, Trust, TrustPolicy, Verdict,
+    Account, ContentBarrier, Core, Forwarder, Hosts, Router, RoutingState, StanzaView, Trust, TrustPolicy, Verdict,
     is_solicited,
 };
 use serde::{Deserialize, Serialize};
@@ -102,7 +102,7 @@ impl SenderStats {
     }
 
     /// Routing stage that counts a stanza from a stranger. IQs count only if their recipient exists.
-    pub fn count_stranger<'a>(&'a self, _router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
+    pub fn count_stranger<'a>(&'a self, _router: &'a Arc<Router>, flow: &'a mut RoutingState<'_>) -> Verdict<'a> {
         if flow.recipient.is_some() || !matches!(flow.stanza.kind, Kind::Iq(_)) {
             self.count_received(flow, flow.recipient.as_deref());
         }
@@ -113,7 +113,7 @@ impl SenderStats {
     ///
     /// `account` is `None` for nonexistent recipients, which still count because a sender guessing JIDs hits many of
     /// them.
-    fn count_received(&self, flow: &Flow<'_>, account: Option<&Account>) {
+    fn count_received(&self, flow: &RoutingState<'_>, account: Option<&Account>) {
         let is_self_or_contact = |from: &Jid| {
             account
                 .is_some_and(|account| from.bare_str() == account.jid.as_str() || account.has_contact(from.bare_str()))

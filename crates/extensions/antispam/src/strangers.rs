@@ -9,8 +9,8 @@ use std::sync::Arc;
 
 use protocol::{Child, Condition, Element, IqType, Jid, Kind, MessageType, PresenceType, Stanza, StanzaError, ns};
 use router::{
-    Account, Content, ContentBarrier, Core, Flow, Hosts, Router, Trust, TrustPolicy, Verdict, add_delay, inviters,
-    is_solicited, should_store, without_error_content,
+    Account, Content, ContentBarrier, Core, Hosts, Router, RoutingState, Trust, TrustPolicy, Verdict, add_delay,
+    inviters, is_solicited, should_store, without_error_content,
 };
 use storage::{Storage, StrangerPolicy};
 
@@ -55,7 +55,7 @@ impl StrangerFilter {
 
     /// Routing stage that applies the recipient's policy to a message. Nonexistent accounts use their host's policy, so
     /// senders cannot distinguish them from real ones.
-    pub fn screen_message<'a>(&'a self, router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
+    pub fn screen_message<'a>(&'a self, router: &'a Arc<Router>, flow: &'a mut RoutingState<'_>) -> Verdict<'a> {
         let Some(to) = flow.addressee() else {
             return Verdict::Continue;
         };
@@ -89,7 +89,12 @@ impl StrangerFilter {
         }
     }
 
-    fn evaluate_message(&self, policy: StrangerPolicy, flow: &Flow<'_>, account: Option<&Arc<Account>>) -> Decision {
+    fn evaluate_message(
+        &self,
+        policy: StrangerPolicy,
+        flow: &RoutingState<'_>,
+        account: Option<&Arc<Account>>,
+    ) -> Decision {
         let message = &flow.stanza;
         let view = self.trust_policy.view(message);
         let Some(author) = view.author() else {
@@ -146,7 +151,7 @@ impl StrangerFilter {
     /// Routing stage that applies the recipient's policy to available, unavailable and error presence. A stranger's
     /// presence is stripped down to its error condition or its entity capabilities (XEP-0115), which clients need for
     /// audio and video calls.
-    pub fn screen_presence<'a>(&'a self, _router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
+    pub fn screen_presence<'a>(&'a self, _router: &'a Arc<Router>, flow: &'a mut RoutingState<'_>) -> Verdict<'a> {
         let Some(account) = &flow.recipient else {
             return Verdict::Continue;
         };
@@ -165,7 +170,7 @@ impl StrangerFilter {
 
     /// Routing stage that applies the recipient's policy to a subscription stanza. A stranger's stanza is delivered
     /// without its payload, and the text of a contact request is held or rejected as a separate message.
-    pub fn screen_subscription<'a>(&'a self, router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
+    pub fn screen_subscription<'a>(&'a self, router: &'a Arc<Router>, flow: &'a mut RoutingState<'_>) -> Verdict<'a> {
         let Some(to) = &flow.stanza.to else {
             return Verdict::Continue;
         };
@@ -212,7 +217,7 @@ impl StrangerFilter {
 
     /// Routing stage for stanzas sent by local clients. Updates the sender statistics, and flags a stanza that may add
     /// a contact so that a later stage can release that contact's held messages.
-    pub fn track_outgoing<'a>(&'a self, _router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
+    pub fn track_outgoing<'a>(&'a self, _router: &'a Arc<Router>, flow: &'a mut RoutingState<'_>) -> Verdict<'a> {
         flow.may_add_contact = self.record_outgoing(flow);
         Verdict::Continue
     }
@@ -221,7 +226,7 @@ impl StrangerFilter {
     /// messages into a contact.
     ///
     /// Must be called before the recipient is recorded as a contact.
-    fn record_outgoing(&self, flow: &Flow<'_>) -> bool {
+    fn record_outgoing(&self, flow: &RoutingState<'_>) -> bool {
         let Some(account) = flow.sender_session.map(|sender| &sender.account) else {
             return false;
         };

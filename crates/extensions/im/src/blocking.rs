@@ -10,8 +10,8 @@ use std::{
 use antispam::Antispam;
 use protocol::{Child, Condition, Element, ErrorType, IqType, Jid, Kind, MessageType, Stanza, StanzaError, ns};
 use router::{
-    Account, Context, Disco, Feature, FilterResult, Flow, IqPayload, IqResult, Phase, Profile, Request, Side, To, Xep,
-    async_trait,
+    Account, Context, Disco, Feature, FilterResult, IqPayload, IqResult, IqTarget, Phase, Profile, Request,
+    RoutingState, Side, Xep, async_trait,
 };
 use storage::ListQuota;
 
@@ -60,10 +60,10 @@ impl Feature for Blocking {
 
     fn iq_payloads(&self) -> &'static [IqPayload] {
         &[
-            (To::OwnAccount, "blocklist", ns::BLOCKING),
-            (To::OwnAccount, "block", ns::BLOCKING),
-            (To::OwnAccount, "unblock", ns::BLOCKING),
-            (To::OwnAccount, "query", ns::PRIVACY_LISTS),
+            (IqTarget::OwnAccount, "blocklist", ns::BLOCKING),
+            (IqTarget::OwnAccount, "block", ns::BLOCKING),
+            (IqTarget::OwnAccount, "unblock", ns::BLOCKING),
+            (IqTarget::OwnAccount, "query", ns::PRIVACY_LISTS),
         ]
     }
 
@@ -97,7 +97,7 @@ impl Feature for Blocking {
         &[(Side::Sending, Phase::Guard), (Side::Receiving, Phase::Guard)]
     }
 
-    fn filter(&self, side: Side, _phase: Phase, flow: &mut Flow<'_>) -> FilterResult {
+    fn filter(&self, side: Side, _phase: Phase, flow: &mut RoutingState<'_>) -> FilterResult {
         match side {
             Side::Sending => filter_sent(flow),
             Side::Receiving => filter_received(flow),
@@ -112,7 +112,7 @@ impl Feature for Blocking {
     /// Handles a blocklist change made on another node. That node has already notified the contacts. This node pushes
     /// the change to its own sessions, and then either ends their directed presence to blocked JIDs or fetches the
     /// presence of unblocked contacts for them.
-    async fn node_message(&self, cx: &Context, account: &Arc<Account>, push: Stanza) {
+    async fn on_peer_message(&self, cx: &Context, account: &Arc<Account>, push: Stanza) {
         push_peer_change(cx, account, &push).await;
         let Some(unblocked) = push.find("unblock", ns::BLOCKING) else {
             return end_directed_presence(cx, account).await;
@@ -135,7 +135,7 @@ impl Feature for Blocking {
 }
 
 /// Rejects stanzas that an account sends to a JID it has blocked (§3.7).
-fn filter_sent(flow: &Flow<'_>) -> FilterResult {
+fn filter_sent(flow: &RoutingState<'_>) -> FilterResult {
     let (Some(sender), Some(to)) = (flow.sender_session, &flow.stanza.to) else {
         return FilterResult::Continue;
     };
@@ -148,7 +148,7 @@ fn filter_sent(flow: &Flow<'_>) -> FilterResult {
 }
 
 /// Makes the account appear offline to blocked senders (§3.6).
-fn filter_received(flow: &Flow<'_>) -> FilterResult {
+fn filter_received(flow: &RoutingState<'_>) -> FilterResult {
     let (Some(account), Some(from)) = (&flow.recipient, &flow.stanza.from) else {
         return FilterResult::Continue;
     };

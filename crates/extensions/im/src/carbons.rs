@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use protocol::{Condition, Element, ns};
-use router::{Context, Disco, Feature, IqPayload, IqResult, Request, Session, To, Xep, async_trait};
+use router::{Context, Disco, Feature, IqPayload, IqResult, IqTarget, Request, Session, Xep, async_trait};
 
 /// Handles requests to enable and disable carbons for a session.
 pub(crate) struct Carbons;
@@ -23,8 +23,8 @@ impl Feature for Carbons {
 
     fn iq_payloads(&self) -> &'static [IqPayload] {
         &[
-            (To::OwnAccount, "enable", ns::CARBONS),
-            (To::OwnAccount, "disable", ns::CARBONS),
+            (IqTarget::OwnAccount, "enable", ns::CARBONS),
+            (IqTarget::OwnAccount, "disable", ns::CARBONS),
         ]
     }
 

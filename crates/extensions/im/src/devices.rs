@@ -7,7 +7,7 @@ use protocol::{
     Condition, Jid, StanzaError, ns,
     xep::client_access::{Client, clients, password_reset_required},
 };
-use router::{Account, Context, Disco, Feature, IqPayload, IqResult, Request, Session, To, Xep, async_trait};
+use router::{Account, Context, Disco, Feature, IqPayload, IqResult, IqTarget, Request, Session, Xep, async_trait};
 use storage::{AccountId, Device, DeviceActivity, DeviceId, StorageError};
 
 use crate::{LiveSettings, errors};
@@ -59,8 +59,8 @@ impl Feature for Devices {
 
     fn iq_payloads(&self) -> &'static [IqPayload] {
         &[
-            (To::OwnAccount, "list", ns::CLIENT_ACCESS),
-            (To::OwnAccount, "revoke", ns::CLIENT_ACCESS),
+            (IqTarget::OwnAccount, "list", ns::CLIENT_ACCESS),
+            (IqTarget::OwnAccount, "revoke", ns::CLIENT_ACCESS),
         ]
     }
 

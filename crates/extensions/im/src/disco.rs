@@ -4,7 +4,7 @@ use protocol::{
     Condition, Jid, StanzaError, ns,
     xep::disco::{Info, Items},
 };
-use router::{Account, Feature, IqPayload, IqResult, Request, To, Xep, async_trait};
+use router::{Account, Feature, IqPayload, IqResult, IqTarget, Request, Xep, async_trait};
 
 use crate::{
     contact::audience::may_see,
@@ -27,26 +27,26 @@ impl Feature for Disco {
 
     fn iq_payloads(&self) -> &'static [IqPayload] {
         &[
-            (To::Host, "query", ns::DISCO_INFO),
-            (To::Host, "query", ns::DISCO_ITEMS),
-            (To::OwnAccount, "query", ns::DISCO_INFO),
-            (To::OwnAccount, "query", ns::DISCO_ITEMS),
-            (To::AnyAccount, "query", ns::DISCO_INFO),
-            (To::AnyAccount, "query", ns::DISCO_ITEMS),
+            (IqTarget::Host, "query", ns::DISCO_INFO),
+            (IqTarget::Host, "query", ns::DISCO_ITEMS),
+            (IqTarget::OwnAccount, "query", ns::DISCO_INFO),
+            (IqTarget::OwnAccount, "query", ns::DISCO_ITEMS),
+            (IqTarget::AnyAccount, "query", ns::DISCO_INFO),
+            (IqTarget::AnyAccount, "query", ns::DISCO_ITEMS),
         ]
     }
 
     async fn handle_iq(&self, request: &Request) -> IqResult {
         // An account's disco nodes, such as PEP nodes and the owner's ad-hoc commands, belong to other features.
-        if request.to != To::Host
+        if request.to != IqTarget::Host
             && !request.is_set()
             && let Some(response) = delegate_node_query(request).await
         {
             return response;
         }
         match (request.to, request.payload.ns == ns::DISCO_INFO) {
-            (To::Host, true) => host_info_response(request).await,
-            (To::Host, false) => host_items(request).await,
+            (IqTarget::Host, true) => host_info_response(request).await,
+            (IqTarget::Host, false) => host_items(request).await,
             (_, true) => account_info(request),
             (_, false) => account_items(request).await,
         }

@@ -7,7 +7,7 @@ use protocol::{
     Condition, Element, StanzaError, ns,
     xep::external_services::{Credentials, ExternalService},
 };
-use router::{Account, Disco, Feature, IqPayload, IqResult, Request, To, Xep, async_trait};
+use router::{Account, Disco, Feature, IqPayload, IqResult, IqTarget, Request, Xep, async_trait};
 use storage::{Clock, SystemClock};
 
 use crate::{ExternalServiceSettings, LiveSettings, errors};
@@ -41,11 +41,11 @@ impl Feature for ExternalServices {
 
     fn iq_payloads(&self) -> &'static [IqPayload] {
         &[
-            (To::Host, "services", ns::EXTERNAL_SERVICES),
-            (To::Host, "credentials", ns::EXTERNAL_SERVICES),
+            (IqTarget::Host, "services", ns::EXTERNAL_SERVICES),
+            (IqTarget::Host, "credentials", ns::EXTERNAL_SERVICES),
             // COMPAT: older clients use the previous namespace.
-            (To::Host, "services", ns::EXTERNAL_SERVICES_1),
-            (To::Host, "credentials", ns::EXTERNAL_SERVICES_1),
+            (IqTarget::Host, "services", ns::EXTERNAL_SERVICES_1),
+            (IqTarget::Host, "credentials", ns::EXTERNAL_SERVICES_1),
         ]
     }
 

@@ -12,7 +12,7 @@ use protocol::{
         http_upload,
     },
 };
-use router::{Context, Flow, Service, Session, async_trait};
+use router::{Context, RoutingState, Service, Session, async_trait};
 use uploads::{Files, SlotError, SlotRequest};
 
 /// Rate limit cost of a slot request, in bytes, to account for its database access.
@@ -35,7 +35,7 @@ impl UploadService {
         Arc::new(Self { files })
     }
 
-    async fn handle_iq(&self, cx: &Context, flow: &Flow<'_>) -> Result<Element, StanzaError> {
+    async fn handle_iq(&self, cx: &Context, flow: &RoutingState<'_>) -> Result<Element, StanzaError> {
         let payload = flow.stanza.children.first().ok_or(Condition::BadRequest)?;
         let is_get = flow.stanza.kind == Kind::Iq(IqType::Get);
         match (payload.name(), payload.ns()) {
@@ -91,7 +91,7 @@ impl UploadService {
 }
 
 /// Returns the sender's session, or `forbidden` unless the sender is a registered user of the service's host.
-fn uploader<'a>(flow: &Flow<'a>) -> Result<&'a Arc<Session>, StanzaError> {
+fn uploader<'a>(flow: &RoutingState<'a>) -> Result<&'a Arc<Session>, StanzaError> {
     let service = flow.stanza.to.as_ref().map(Jid::domain).unwrap_or_default();
     let host = service.strip_prefix(UploadService::PREFIX);
     let sender = flow.sender_session.filter(|session| {
@@ -118,7 +118,7 @@ fn to_stanza_error(cx: &Context, error: SlotError) -> StanzaError {
 
 #[async_trait]
 impl Service for UploadService {
-    async fn receive(&self, cx: &Context, flow: &mut Flow<'_>) -> Result<(), StanzaError> {
+    async fn receive(&self, cx: &Context, flow: &mut RoutingState<'_>) -> Result<(), StanzaError> {
         match flow.stanza.kind {
             Kind::Iq(IqType::Get | IqType::Set) => {}
             // Drop unsolicited IQ responses (RFC 6120 §8.2.3) and ignore presence.

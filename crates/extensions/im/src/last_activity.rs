@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use protocol::{Condition, Element, IqType, Kind, ns};
-use router::{Account, Feature, FilterResult, Flow, IqPayload, IqResult, Phase, Request, Side, To, Xep, async_trait};
+use router::{
+    Account, Feature, FilterResult, IqPayload, IqResult, IqTarget, Phase, Request, RoutingState, Side, Xep, async_trait,
+};
 use storage::{Clock, SystemClock};
 use tokio::time::Instant;
 
@@ -37,17 +39,17 @@ impl Feature for LastActivity {
 
     fn iq_payloads(&self) -> &'static [IqPayload] {
         &[
-            (To::Host, "query", ns::LAST_ACTIVITY),
-            (To::OwnAccount, "query", ns::LAST_ACTIVITY),
-            (To::AnyAccount, "query", ns::LAST_ACTIVITY),
+            (IqTarget::Host, "query", ns::LAST_ACTIVITY),
+            (IqTarget::OwnAccount, "query", ns::LAST_ACTIVITY),
+            (IqTarget::AnyAccount, "query", ns::LAST_ACTIVITY),
         ]
     }
 
     async fn handle_iq(&self, request: &Request) -> IqResult {
         match request.to {
-            To::Host if request.is_set() => Err(errors::wrong_type()),
-            To::Host => Ok(Some(activity_element(self.started.elapsed().as_secs()))),
-            To::OwnAccount | To::AnyAccount => account_activity(request).await,
+            IqTarget::Host if request.is_set() => Err(errors::wrong_type()),
+            IqTarget::Host => Ok(Some(activity_element(self.started.elapsed().as_secs()))),
+            IqTarget::OwnAccount | IqTarget::AnyAccount => account_activity(request).await,
         }
     }
 
@@ -57,7 +59,7 @@ impl Feature for LastActivity {
 
     /// Rejects queries sent to a client by anyone who may not see its presence (§4). Users of the same host are exempt,
     /// as they are for other IQs that the router passes to a client.
-    fn filter(&self, _side: Side, _phase: Phase, flow: &mut Flow<'_>) -> FilterResult {
+    fn filter(&self, _side: Side, _phase: Phase, flow: &mut RoutingState<'_>) -> FilterResult {
         let (Kind::Iq(IqType::Get), Some(from), Some(account)) = (flow.stanza.kind, &flow.stanza.from, &flow.recipient)
         else {
             return FilterResult::Continue;

@@ -7,7 +7,7 @@ use protocol::{
     Condition, Kind, MessageType, PresenceType, StanzaError, ns,
     xep::multicast::{Addresses, AddressesError},
 };
-use router::{Context, Disco, Feature, Flow, MulticastCopies, Ports, Trust, Xep};
+use router::{Context, Disco, Feature, MulticastCopies, Providers, RoutingState, Trust, Xep};
 
 use crate::LiveSettings;
 
@@ -46,13 +46,13 @@ impl Feature for Multicast {
         }
     }
 
-    fn connect(self: Arc<Self>, ports: &mut Ports) {
-        ports.multicast = Some(self);
+    fn connect(self: Arc<Self>, providers: &mut Providers) {
+        providers.multicast = Some(self);
     }
 }
 
 impl router::Multicast for Multicast {
-    fn expand(&self, cx: &Context, flow: &Flow<'_>) -> Option<Result<MulticastCopies, StanzaError>> {
+    fn expand(&self, cx: &Context, flow: &RoutingState<'_>) -> Option<Result<MulticastCopies, StanzaError>> {
         let max = self.max_recipients();
         if max == 0 || !can_multicast(flow.stanza.kind) {
             return None;
@@ -75,7 +75,7 @@ fn can_multicast(kind: Kind) -> bool {
     }
 }
 
-fn authorize(cx: &Context, flow: &Flow<'_>, addresses: &Addresses) -> Result<(), StanzaError> {
+fn authorize(cx: &Context, flow: &RoutingState<'_>, addresses: &Addresses) -> Result<(), StanzaError> {
     // Multicast would give spammers an amplifier, so allow only local and trusted senders.
     let mut senders = flow.stanza.from.iter();
     if flow.sender_session.is_none() && !senders.any(|from| cx.trust_policy().trust_for_server(from) == Trust::Trusted)

@@ -18,7 +18,7 @@ use protocol::{
     },
 };
 use router::{
-    Account, Context, Disco, Feature, IqPayload, IqResult, LockError, LogCursor, Request, Session, To, Xep,
+    Account, Context, Disco, Feature, IqPayload, IqResult, IqTarget, LockError, LogCursor, Request, Session, Xep,
     async_trait, read_stored,
 };
 use storage::{LOG_PAGE_BYTES, LogId, ServerClock, StoredMessage};
@@ -51,7 +51,7 @@ impl Feature for OfflineRetrieval {
     }
 
     fn iq_payloads(&self) -> &'static [IqPayload] {
-        &[(To::OwnAccount, "offline", ns::OFFLINE)]
+        &[(IqTarget::OwnAccount, "offline", ns::OFFLINE)]
     }
 
     fn disco(&self) -> Disco {
@@ -75,7 +75,7 @@ impl Feature for OfflineRetrieval {
     }
 
     async fn handle_disco_node(&self, node: &str, request: &Request) -> Option<IqResult> {
-        if node != ns::OFFLINE || request.to != To::OwnAccount {
+        if node != ns::OFFLINE || request.to != IqTarget::OwnAccount {
             return None;
         }
         let list = self.lock_and_list(request).await;

@@ -1,7 +1,7 @@
 //! XEP-0199: XMPP Ping.
 
 use protocol::ns;
-use router::{Feature, IqPayload, IqResult, Request, To, Xep, async_trait};
+use router::{Feature, IqPayload, IqResult, IqTarget, Request, Xep, async_trait};
 
 /// Replies to pings with an empty result.
 pub(crate) struct Ping;
@@ -17,7 +17,10 @@ impl Feature for Ping {
     }
 
     fn iq_payloads(&self) -> &'static [IqPayload] {
-        &[(To::Host, "ping", ns::PING), (To::OwnAccount, "ping", ns::PING)]
+        &[
+            (IqTarget::Host, "ping", ns::PING),
+            (IqTarget::OwnAccount, "ping", ns::PING),
+        ]
     }
 
     async fn handle_iq(&self, _request: &Request) -> IqResult {

@@ -6,8 +6,8 @@ use std::{collections::HashSet, sync::Arc, time::Duration};
 
 use protocol::{Child, Condition, Jid, Kind, PresenceType, Stanza, StanzaError, ns};
 use router::{
-    Account, Context, Feature, FilterResult, Flow, Phase, Ports, PresenceHandler, Session, SessionEntry, Side,
-    async_trait,
+    Account, Context, Feature, FilterResult, Phase, PresenceHandler, Providers, RoutingState, Session, SessionEntry,
+    Side, async_trait,
 };
 
 use crate::contact::audience::{
@@ -45,7 +45,7 @@ impl Feature for Presence {
         &[(Side::Sending, Phase::Guard), (Side::Receiving, Phase::Observe)]
     }
 
-    fn filter(&self, side: Side, _phase: Phase, flow: &mut Flow<'_>) -> FilterResult {
+    fn filter(&self, side: Side, _phase: Phase, flow: &mut RoutingState<'_>) -> FilterResult {
         match side {
             Side::Sending => return check_size(&flow.stanza),
             Side::Receiving => self.directed.observe(flow),
@@ -69,15 +69,15 @@ impl Feature for Presence {
         node_loss::announce_departed(&self.directed, cx, departed).await;
     }
 
-    async fn node_message(&self, cx: &Context, account: &Arc<Account>, stanza: Stanza) {
+    async fn on_peer_message(&self, cx: &Context, account: &Arc<Account>, stanza: Stanza) {
         if let (Kind::Presence(PresenceType::Unavailable), Some(viewer)) = (stanza.kind, &stanza.to) {
             return hide_local_presence(cx, account, viewer).await;
         }
         handle_node_probe(cx, account, stanza).await;
     }
 
-    fn connect(self: Arc<Self>, ports: &mut Ports) {
-        ports.presence = Some(self);
+    fn connect(self: Arc<Self>, providers: &mut Providers) {
+        providers.presence = Some(self);
     }
 }
 

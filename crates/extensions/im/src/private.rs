@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use protocol::{Condition, Element, StanzaError, ns, stream::tree};
 use pubsub::Pubsub;
-use router::{Account, Disco, Feature, IqPayload, IqResult, Request, To, Xep, async_trait};
+use router::{Account, Disco, Feature, IqPayload, IqResult, IqTarget, Request, Xep, async_trait};
 
 use crate::{LiveSettings, errors};
 
@@ -35,7 +35,7 @@ impl Feature for PrivateStorage {
     }
 
     fn iq_payloads(&self) -> &'static [IqPayload] {
-        &[(To::OwnAccount, "query", ns::PRIVATE)]
+        &[(IqTarget::OwnAccount, "query", ns::PRIVATE)]
     }
 
     async fn handle_iq(&self, request: &Request) -> IqResult {

@@ -8,7 +8,7 @@ use protocol::{
     Condition, Jid, StanzaError, ns,
     xep::register::{RegisterRequest, SubmittedForm, registration_form},
 };
-use router::{Disco, Feature, IqPayload, IqResult, Request, Session, To, Xep, async_trait};
+use router::{Disco, Feature, IqPayload, IqResult, IqTarget, Request, Session, Xep, async_trait};
 use storage::PushDevice;
 
 use crate::{LiveSettings, contact::audience::send_to_session, errors};
@@ -45,8 +45,8 @@ impl Feature for Registration {
 
     fn iq_payloads(&self) -> &'static [IqPayload] {
         &[
-            (To::Host, "query", ns::REGISTER),
-            (To::OwnAccount, "query", ns::REGISTER),
+            (IqTarget::Host, "query", ns::REGISTER),
+            (IqTarget::OwnAccount, "query", ns::REGISTER),
         ]
     }
 

@@ -8,8 +8,8 @@ use std::sync::Arc;
 
 use protocol::{Condition, Element, Jid, Stanza, StanzaError, ns};
 use router::{
-    Account, Contacts, Context, Feature, Features, IqPayload, IqResult, Profile, Request, Session, SharedSubscription,
-    To, Xep, async_trait,
+    Account, Contacts, Context, Feature, Features, IqPayload, IqResult, IqTarget, Profile, Request, Session,
+    SharedSubscription, Xep, async_trait,
 };
 use storage::{RosterDelta, RosterEdit, RosterEditOutcome, RosterItem, Subscription};
 
@@ -48,7 +48,7 @@ impl Feature for Roster {
     }
 
     fn iq_payloads(&self) -> &'static [IqPayload] {
-        &[(To::OwnAccount, "query", ns::ROSTER)]
+        &[(IqTarget::OwnAccount, "query", ns::ROSTER)]
     }
 
     async fn handle_iq(&self, request: &Request) -> IqResult {
@@ -84,7 +84,7 @@ impl Feature for Roster {
     }
 
     /// Pushes a roster change made on another node.
-    async fn node_message(&self, cx: &Context, account: &Arc<Account>, push: Stanza) {
+    async fn on_peer_message(&self, cx: &Context, account: &Arc<Account>, push: Stanza) {
         push_order::push_peer_change(cx, account, &push).await;
     }
 }

@@ -4,7 +4,7 @@ use protocol::{
     Child, Condition, IqType, Jid, Kind, ns,
     xep::{delay::Delay, stanza_id::StanzaId},
 };
-use router::{Feature, FilterResult, Flow, Phase, Side};
+use router::{Feature, FilterResult, Phase, RoutingState, Side};
 
 /// Namespace for legacy delayed delivery (XEP-0091).
 const LEGACY_DELAY: &str = "jabber:x:delay";
@@ -21,12 +21,12 @@ impl Feature for Sanitizer {
         &[
             (Side::Sending, Phase::Guard),
             (Side::Receiving, Phase::Guard),
-            (Side::Sending, Phase::Change),
-            (Side::Receiving, Phase::Change),
+            (Side::Sending, Phase::Modify),
+            (Side::Receiving, Phase::Modify),
         ]
     }
 
-    fn filter(&self, side: Side, phase: Phase, flow: &mut Flow<'_>) -> FilterResult {
+    fn filter(&self, side: Side, phase: Phase, flow: &mut RoutingState<'_>) -> FilterResult {
         match (side, phase) {
             (_, Phase::Guard) => return reject_forged_push(flow),
             // In an IQ, these elements are requests rather than server annotations (see XEP-0013 §2.4).
@@ -40,7 +40,7 @@ impl Feature for Sanitizer {
 
 /// Rejects roster and blocklist IQs sent to a client by anyone but its own server. Only the server may push these lists
 /// (RFC 6121 §2.1.6), and no one may query a client for them.
-fn reject_forged_push(flow: &Flow<'_>) -> FilterResult {
+fn reject_forged_push(flow: &RoutingState<'_>) -> FilterResult {
     let stanza = &flow.stanza;
     let is_push = matches!(stanza.kind, Kind::Iq(IqType::Get | IqType::Set))
         && stanza.to.as_ref().is_some_and(|to| !to.is_bare())
@@ -60,7 +60,7 @@ fn reject_forged_push(flow: &Flow<'_>) -> FilterResult {
 }
 
 /// Strips elements that a local client may never send.
-fn strip_sent(flow: &mut Flow<'_>) {
+fn strip_sent(flow: &mut RoutingState<'_>) {
     if let Some(sender) = flow.sender_session {
         flow.stanza.children.retain(|child| may_client_send(child, &sender.jid));
     }
@@ -68,7 +68,7 @@ fn strip_sent(flow: &mut Flow<'_>) {
 
 /// Strips elements that may not be sent to a local account. Stanzas that the server sends on behalf of its own accounts
 /// are left untouched.
-fn strip_received(flow: &mut Flow<'_>) {
+fn strip_received(flow: &mut RoutingState<'_>) {
     let Some(account) = &flow.recipient else { return };
     if flow.sender_session.is_some() {
         let is_copy = flow.is_multicast_copy();

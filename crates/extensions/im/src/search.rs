@@ -15,8 +15,8 @@ use protocol::{
 };
 use pubsub::Pubsub;
 use router::{
-    Context, Disco, Feature, Flow, IqPayload, IqResult, Registration, Request, Service, Session, To, Trust, Xep,
-    async_trait,
+    Context, Disco, Feature, IqPayload, IqResult, IqTarget, Registration, Request, RoutingState, Service, Session,
+    Trust, Xep, async_trait,
 };
 use storage::{UserSearchQuery, UserSearchResult, WithoutVcard};
 
@@ -72,7 +72,7 @@ impl Feature for Search {
     }
 
     fn iq_payloads(&self) -> &'static [IqPayload] {
-        &[(To::Host, "query", ns::SEARCH)]
+        &[(IqTarget::Host, "query", ns::SEARCH)]
     }
 
     fn disco(&self) -> Disco {
@@ -124,7 +124,7 @@ struct UserDirectory {
 
 #[async_trait]
 impl Service for UserDirectory {
-    async fn receive(&self, cx: &Context, flow: &mut Flow<'_>) -> Result<(), StanzaError> {
+    async fn receive(&self, cx: &Context, flow: &mut RoutingState<'_>) -> Result<(), StanzaError> {
         let is_get = match flow.stanza.kind {
             Kind::Iq(kind) if kind.is_request() => kind == IqType::Get,
             // Drop unsolicited IQ responses (RFC 6120 §8.2.3) and ignore presence.

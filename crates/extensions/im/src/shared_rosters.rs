@@ -2,7 +2,7 @@
 //! members appear in users' rosters automatically.
 //!
 //! After a change, each node sends roster pushes to its own sessions, and sends those sessions' presence to their new
-//! contacts. [`router::SharingIndex`] decides which accounts see each other.
+//! contacts. [`router::SharedGroupIndex`] decides which accounts see each other.
 
 use std::{
     collections::{BTreeSet, HashMap, HashSet},
@@ -11,7 +11,8 @@ use std::{
 
 use protocol::{Element, Jid, StreamCondition, StreamError, ns};
 use router::{
-    Account, AffectedContacts, Context, Feature, IqPayload, IqResult, Request, Session, SharingChange, To, async_trait,
+    Account, AffectedContacts, Context, Feature, IqPayload, IqResult, IqTarget, Request, Session, SharedGroupChange,
+    async_trait,
 };
 
 use crate::{
@@ -33,7 +34,7 @@ impl Feature for SharedRosters {
     }
 
     fn iq_payloads(&self) -> &'static [IqPayload] {
-        &[(To::OwnAccount, "sharedgroup", ns::SHARED_GROUPS)]
+        &[(IqTarget::OwnAccount, "sharedgroup", ns::SHARED_GROUPS)]
     }
 
     // COMPAT(Spark, 3.0): sends this query at startup and makes the returned groups read-only.
@@ -50,7 +51,7 @@ impl Feature for SharedRosters {
         ))
     }
 
-    async fn sharing_changed(&self, cx: &Context, change: &SharingChange) {
+    async fn sharing_changed(&self, cx: &Context, change: &SharedGroupChange) {
         announce_change(cx, change).await;
     }
 }
@@ -61,7 +62,7 @@ const MAX_LIVE_PUSHES: usize = 1_000;
 
 /// Notifies the affected local sessions of a change. All rosters are updated before any presence is sent, so that
 /// clients never receive presence from an unknown contact.
-async fn announce_change(cx: &Context, change: &SharingChange) {
+async fn announce_change(cx: &Context, change: &SharedGroupChange) {
     let mut accounts: HashMap<Jid, AffectedAccount<'_>> = HashMap::new();
     for session in cx.all_local_sessions() {
         if session.account.is_anonymous {
@@ -114,7 +115,7 @@ struct PresenceChanges {
 impl AffectedAccount<'_> {
     /// Sends roster pushes to interested sessions (RFC 6121 §2.1.6). `pushed_version` is the last version pushed for the
     /// personal roster.
-    fn push(&self, change: &SharingChange, pushed_version: Option<i64>) {
+    fn push(&self, change: &SharedGroupChange, pushed_version: Option<i64>) {
         let Some(profile) = self.account.loaded_profile() else {
             return;
         };
@@ -157,7 +158,7 @@ impl AffectedAccount<'_> {
     }
 
     /// Returns the contacts whose roster items may have changed.
-    fn candidates(&self, change: &SharingChange) -> BTreeSet<Jid> {
+    fn candidates(&self, change: &SharedGroupChange) -> BTreeSet<Jid> {
         match self.affected_contacts {
             AffectedContacts::None => BTreeSet::new(),
             AffectedContacts::Only(jids) => jids.iter().cloned().collect(),
@@ -182,7 +183,7 @@ impl AffectedAccount<'_> {
 
     /// Sends presence to accounts that now see this one, unavailable presence to those that no longer do, and probes
     /// for the accounts that this one now sees.
-    async fn update_presence(&self, cx: &Context, change: &SharingChange) {
+    async fn update_presence(&self, cx: &Context, change: &SharedGroupChange) {
         let changes = self.changes(cx, change);
         for session in &self.sessions {
             if let Some(presence) = session.visible_presence() {
@@ -196,7 +197,7 @@ impl AffectedAccount<'_> {
         }
     }
 
-    fn changes(&self, cx: &Context, change: &SharingChange) -> PresenceChanges {
+    fn changes(&self, cx: &Context, change: &SharedGroupChange) -> PresenceChanges {
         let Some(profile) = self.account.loaded_profile() else {
             return PresenceChanges::default();
         };

@@ -9,7 +9,7 @@ use ::push::Devices;
 use auth::InvitationToken;
 use protocol::{Condition, Element, Jid, Kind, PresenceType, Stanza, StanzaError, ns, xep::pre_auth};
 use router::{
-    Account, Context, Delivery, Feature, Features, Ports, PresenceHandler, Session, Subscriptions, Xep, async_trait,
+    Account, Context, Delivery, Feature, Features, PresenceHandler, Providers, Session, Subscriptions, Xep, async_trait,
 };
 use storage::{RosterEdit, RosterItem};
 
@@ -59,7 +59,7 @@ impl Feature for Subscription {
         resend_requests(cx, session);
     }
 
-    async fn node_message(&self, cx: &Context, account: &Arc<Account>, stanza: Stanza) {
+    async fn on_peer_message(&self, cx: &Context, account: &Arc<Account>, stanza: Stanza) {
         if let Kind::Presence(kind) = stanza.kind {
             deliver_to_local(cx, account, kind, &stanza);
         }
@@ -69,8 +69,8 @@ impl Feature for Subscription {
         end_all_subscriptions(cx, account).await;
     }
 
-    fn connect(self: Arc<Self>, ports: &mut Ports) {
-        ports.subscriptions = Some(self);
+    fn connect(self: Arc<Self>, providers: &mut Providers) {
+        providers.subscriptions = Some(self);
     }
 }
 

@@ -1,7 +1,7 @@
 //! XEP-0202: Entity Time.
 
 use protocol::{Element, ns, xep::datetime};
-use router::{Feature, IqPayload, IqResult, Request, To, Xep, async_trait};
+use router::{Feature, IqPayload, IqResult, IqTarget, Request, Xep, async_trait};
 use storage::{Clock, SystemClock};
 
 use crate::errors;
@@ -20,7 +20,7 @@ impl Feature for Time {
     }
 
     fn iq_payloads(&self) -> &'static [IqPayload] {
-        &[(To::Host, "time", ns::TIME)]
+        &[(IqTarget::Host, "time", ns::TIME)]
     }
 
     async fn handle_iq(&self, request: &Request) -> IqResult {

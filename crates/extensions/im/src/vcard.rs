@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use protocol::{Condition, Element, ns, stream::tree, xep::search::fields_from_vcard};
 use pubsub::Pubsub;
-use router::{Account, Disco, Feature, IqPayload, IqResult, Request, To, Xep, async_trait};
+use router::{Account, Disco, Feature, IqPayload, IqResult, IqTarget, Request, Xep, async_trait};
 
 use crate::{LiveSettings, contact::audience::may_read_vcard, errors};
 
@@ -36,14 +36,14 @@ impl Feature for Vcard {
 
     fn iq_payloads(&self) -> &'static [IqPayload] {
         &[
-            (To::OwnAccount, "vCard", ns::VCARD),
-            (To::AnyAccount, "vCard", ns::VCARD),
+            (IqTarget::OwnAccount, "vCard", ns::VCARD),
+            (IqTarget::AnyAccount, "vCard", ns::VCARD),
         ]
     }
 
     async fn handle_iq(&self, request: &Request) -> IqResult {
         match request.to {
-            To::OwnAccount => handle_own(self, request).await,
+            IqTarget::OwnAccount => handle_own(self, request).await,
             _ => handle_other(self, request).await,
         }
     }

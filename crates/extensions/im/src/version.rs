@@ -6,7 +6,7 @@ use protocol::{
     Element, ns,
     xep::data_forms::{Field, FieldKind, Form, FormKind},
 };
-use router::{Disco, Feature, IqPayload, IqResult, Request, To, Xep, async_trait};
+use router::{Disco, Feature, IqPayload, IqResult, IqTarget, Request, Xep, async_trait};
 
 use crate::{LiveSettings, errors, host_info::SOFTWARE};
 
@@ -47,7 +47,7 @@ impl Feature for Version {
     }
 
     fn iq_payloads(&self) -> &'static [IqPayload] {
-        &[(To::Host, "query", ns::VERSION)]
+        &[(IqTarget::Host, "query", ns::VERSION)]
     }
 
     async fn handle_iq(&self, request: &Request) -> IqResult {

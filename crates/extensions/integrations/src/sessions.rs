@@ -8,7 +8,7 @@ use std::sync::Arc;
 use cluster::{Cluster, Event};
 use foldhash::HashMap;
 use parking_lot::Mutex;
-use router::{Context, Feature, Ports, Router, Session, SessionEntry, async_trait};
+use router::{Context, Feature, Providers, Router, Session, SessionEntry, async_trait};
 use storage::events::{EventData, EventType, ServerData, SessionData};
 
 use crate::Integrations;
@@ -19,8 +19,8 @@ impl Feature for Integrations {
         "integrations"
     }
 
-    fn connect(self: Arc<Self>, ports: &mut Ports) {
-        ports.policy = Some(self);
+    fn connect(self: Arc<Self>, providers: &mut Providers) {
+        providers.policy = Some(self);
     }
 
     async fn session_bound(&self, _cx: &Context, session: &Arc<Session>, _data: Option<&storage::SessionData>) {

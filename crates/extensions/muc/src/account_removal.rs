@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use router::{Account, Context, Feature, Session, SharingChange, Xep, async_trait};
+use router::{Account, Context, Feature, Session, SharedGroupChange, Xep, async_trait};
 
 use crate::Rooms;
 
@@ -50,7 +50,7 @@ impl Feature for RoomsFeature {
         self.0.remove_blocked(cx).await
     }
 
-    async fn sharing_changed(&self, cx: &Context, _change: &SharingChange) {
+    async fn sharing_changed(&self, cx: &Context, _change: &SharedGroupChange) {
         self.0.groups_changed(cx).await;
     }
 

@@ -10,7 +10,7 @@ use protocol::{
         rsm::{PageInfo, PageRequest},
     },
 };
-use router::{Context, Flow};
+use router::{Context, RoutingState};
 use storage::{RoomList, RoomServiceConfig};
 
 use crate::{channel_search, lookups::max_list_bytes, service::Shared};
@@ -38,7 +38,11 @@ const FEATURES: [&str; 12] = [
 ];
 
 /// Handles a stanza addressed to the service domain.
-pub(crate) async fn receive(cx: &Context, shared: &Arc<Shared>, flow: &mut Flow<'_>) -> Result<(), StanzaError> {
+pub(crate) async fn receive(
+    cx: &Context,
+    shared: &Arc<Shared>,
+    flow: &mut RoutingState<'_>,
+) -> Result<(), StanzaError> {
     let Kind::Iq(kind @ (IqType::Get | IqType::Set)) = flow.stanza.kind else {
         return match flow.stanza.kind {
             Kind::Message(_) => Err(Condition::ServiceUnavailable.into()),

@@ -20,7 +20,7 @@ pub(crate) enum Liveness {
 /// Determines whether a bounce shows that a remote client is gone. `hmac_key` is the MUC service's secret.
 pub(crate) fn classify_bounce(hmac_key: &[u8], room: &Jid, client: &Jid, stanza: &Stanza) -> Liveness {
     // An "in doubt" error only means that the server-to-server stream broke, which says nothing about the client.
-    let Some(error) = StanzaError::from_stanza(stanza).filter(|error| !router::is_in_doubt(error)) else {
+    let Some(error) = StanzaError::from_stanza(stanza).filter(|error| !router::is_delivery_unknown(error)) else {
         return Liveness::Present;
     };
     match error.condition {

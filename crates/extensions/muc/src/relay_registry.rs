@@ -7,7 +7,7 @@ use std::{collections::HashMap, sync::Arc};
 
 use parking_lot::Mutex;
 use protocol::{Jid, Stanza};
-use router::{AckGuard, Context, Flow, WorkGuard};
+use router::{AckGuard, Context, RoutingState, WorkGuard};
 use storage::GroupAffiliations;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
@@ -68,7 +68,7 @@ pub(crate) struct ClientStanza {
     pub(crate) ack_guard: Option<AckGuard>,
     /// Queue capacity, released when the stanza is dropped.
     pub(crate) reservation: Reservation,
-    /// See [`Flow::screened_recipients`].
+    /// See [`RoutingState::screened_recipients`].
     pub(crate) screened_recipients: Vec<Jid>,
 }
 
@@ -107,7 +107,7 @@ impl Relays {
         cx: &Context,
         shared: &Arc<Shared>,
         room: &Jid,
-        flow: &mut Flow<'_>,
+        flow: &mut RoutingState<'_>,
         reservation: Reservation,
     ) {
         let stanza = ClientStanza {

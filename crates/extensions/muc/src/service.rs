@@ -21,7 +21,7 @@ use bytes::Bytes;
 use i18n::StaticText;
 use parking_lot::Mutex;
 use protocol::{Condition, Jid, Stanza, StanzaError, xep::disco::Item};
-use router::{Context, Flow, Registration, Router, Service, async_trait};
+use router::{Context, Registration, Router, RoutingState, Service, async_trait};
 use storage::{HostId, RoomList, RoomService, RoomServiceConfig, Storage, StorageError};
 use tokio::{
     sync::{mpsc::unbounded_channel, watch},
@@ -451,7 +451,7 @@ impl Service for Rooms {
         true
     }
 
-    async fn receive(&self, cx: &Context, flow: &mut Flow<'_>) -> Result<(), StanzaError> {
+    async fn receive(&self, cx: &Context, flow: &mut RoutingState<'_>) -> Result<(), StanzaError> {
         let shared = &self.0.shared;
         let Some(to) = flow.stanza.to.clone() else {
             return Ok(());
@@ -531,7 +531,7 @@ impl Service for Rooms {
         NAME
     }
 
-    async fn node_message(&self, cx: &Context, node: u64, message: Bytes) {
+    async fn on_peer_message(&self, cx: &Context, node: u64, message: Bytes) {
         match base::rpc::decode(node, &message) {
             Some(Message::Room(packet)) => self.0.shared.receive_packet(cx, node, packet),
             Some(Message::Purge(jid)) => {

@@ -78,7 +78,7 @@ pub(crate) struct Request {
     pub(crate) stanza: Stanza,
     /// Whether the sender's node is closing its client streams, because it is shutting down or fenced.
     pub(crate) is_node_closing: bool,
-    /// See [`router::Flow::screened_recipients`].
+    /// See [`router::RoutingState::screened_recipients`].
     #[serde(with = "jids")]
     pub(crate) screened_recipients: Vec<Jid>,
 }

@@ -12,7 +12,7 @@ use protocol::{
         pubsub::{Event, LastItem, SubscriptionOptions, SubscriptionState},
     },
 };
-use router::{Account, Context, Session, SharingIndex};
+use router::{Account, Context, Session, SharedGroupIndex};
 use storage::{ItemStart, LastItemOwners, LastItemsQuery, PubsubItem, RosterItem, Subscription};
 use tokio::time::timeout;
 
@@ -332,7 +332,7 @@ impl OutgoingItem {
 /// Returns the item if the client wants it and is allowed to read it.
 fn select_item(
     engine: &Engine,
-    sharing: &SharingIndex,
+    sharing: &SharedGroupIndex,
     last: storage::LastItem,
     client: &Client<'_>,
 ) -> Option<OutgoingItem> {
@@ -386,7 +386,7 @@ struct StoredRoster<'a> {
     owner: &'a str,
     contact: Option<&'a RosterItem>,
     /// Shared groups, which make users contacts without a roster entry.
-    sharing: &'a SharingIndex,
+    sharing: &'a SharedGroupIndex,
 }
 
 impl Roster for StoredRoster<'_> {

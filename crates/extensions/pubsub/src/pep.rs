@@ -14,8 +14,8 @@ use protocol::{
     xep::{disco::Item, pubsub::NodeRequest},
 };
 use router::{
-    Account, Context, Disco, Feature, FilterResult, Flow, IqPayload, IqResult, Phase, Request, Session, SharingChange,
-    Side, To, Xep, async_trait,
+    Account, Context, Disco, Feature, FilterResult, IqPayload, IqResult, IqTarget, Phase, Request, RoutingState,
+    Session, SharedGroupChange, Side, Xep, async_trait,
 };
 use tokio::time::{Instant, timeout};
 
@@ -259,7 +259,7 @@ impl Pubsub {
 /// Forwards a client's write to its own PEP nodes to the account's *writer*, the one cluster node that executes such
 /// writes. Returns `false` if the write must be handled locally.
 async fn forward_to_writer(request: &Request, account: &Account) -> Result<bool, StanzaError> {
-    if request.to != To::OwnAccount {
+    if request.to != IqTarget::OwnAccount {
         return Ok(false);
     }
     let Some(sender) = &request.sender_session else {
@@ -335,7 +335,7 @@ fn actor(request: &Request) -> Actor {
         jid: from.clone(),
         is_local_account: !is_guest && from.local().is_some() && request.cx.hosts().contains(from.domain()),
         is_guest,
-        is_owner: request.to == To::OwnAccount || is_internal,
+        is_owner: request.to == IqTarget::OwnAccount || is_internal,
     }
 }
 
@@ -366,10 +366,10 @@ impl Feature for Pubsub {
 
     fn iq_payloads(&self) -> &'static [IqPayload] {
         &[
-            (To::OwnAccount, "pubsub", ns::PUBSUB),
-            (To::AnyAccount, "pubsub", ns::PUBSUB),
-            (To::OwnAccount, "pubsub", ns::PUBSUB_OWNER),
-            (To::AnyAccount, "pubsub", ns::PUBSUB_OWNER),
+            (IqTarget::OwnAccount, "pubsub", ns::PUBSUB),
+            (IqTarget::AnyAccount, "pubsub", ns::PUBSUB),
+            (IqTarget::OwnAccount, "pubsub", ns::PUBSUB_OWNER),
+            (IqTarget::AnyAccount, "pubsub", ns::PUBSUB_OWNER),
         ]
     }
 
@@ -420,16 +420,16 @@ impl Feature for Pubsub {
     }
 
     fn filters(&self) -> &'static [(Side, Phase)] {
-        &[(Side::Sending, Phase::Guard), (Side::Sending, Phase::Change)]
+        &[(Side::Sending, Phase::Guard), (Side::Sending, Phase::Modify)]
     }
 
     /// Adds the avatar hash to outgoing presence, and turns submitted subscription approval forms into PubSub requests.
     /// These forms come from the account's own JID, so clients submit them to that JID.
-    fn filter(&self, _side: Side, phase: Phase, flow: &mut Flow<'_>) -> FilterResult {
+    fn filter(&self, _side: Side, phase: Phase, flow: &mut RoutingState<'_>) -> FilterResult {
         let Some(account) = flow.sender_session.map(|sender| &sender.account.jid) else {
             return FilterResult::Continue;
         };
-        if phase == Phase::Change {
+        if phase == Phase::Modify {
             if matches!(flow.stanza.kind, Kind::Presence(_)) {
                 self.engine.avatars.add_to_presence(account, &mut flow.stanza);
             }
@@ -512,11 +512,11 @@ impl Feature for Pubsub {
         last_items::send_to_contact(&self.engine, cx, &account.jid, contact).await;
     }
 
-    async fn node_message(&self, cx: &Context, account: &Arc<Account>, stanza: Stanza) {
+    async fn on_peer_message(&self, cx: &Context, account: &Arc<Account>, stanza: Stanza) {
         last_items::on_peer_message(&self.engine, cx, account, &stanza).await;
     }
 
-    async fn sharing_changed(&self, cx: &Context, _change: &SharingChange) {
+    async fn sharing_changed(&self, cx: &Context, _change: &SharedGroupChange) {
         group_bookmarks::update_online(&self.engine, cx);
     }
 

@@ -6,7 +6,7 @@ use protocol::{
     Condition, Element, IqType, Jid, Kind, Stanza, StanzaError, ns,
     xep::{commands::Command, disco::Item, pubsub::NodeRequest},
 };
-use router::{Account, Context, Flow, Registration, Service, async_trait};
+use router::{Account, Context, Registration, RoutingState, Service, async_trait};
 use storage::HostId;
 use tokio::time::Instant;
 
@@ -74,7 +74,7 @@ impl Service for HostService {
         true
     }
 
-    async fn receive(&self, cx: &Context, flow: &mut Flow<'_>) -> Result<(), StanzaError> {
+    async fn receive(&self, cx: &Context, flow: &mut RoutingState<'_>) -> Result<(), StanzaError> {
         let request = ServiceRequest {
             stanza: &flow.stanza,
             is_guest: flow.sender_session.is_some_and(|sender| sender.account.is_anonymous),

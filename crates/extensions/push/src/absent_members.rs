@@ -25,8 +25,8 @@ use protocol::{
     },
 };
 use router::{
-    Account, Accounts, Core, Directory, Flow, Hosts, Router, Session, SessionTable, Step, Tracer, TrustPolicy,
-    UndeliveredMessage, Verdict, is_history, needs_attention, unavailable,
+    Account, Accounts, Core, Hosts, Router, RoutingState, Session, SessionDirectory, SessionTable, Step, Tracer,
+    TrustPolicy, UndeliveredMessage, Verdict, database_stanza_error, is_history, needs_attention,
 };
 use storage::{Storage, StorageError};
 
@@ -55,7 +55,7 @@ pub struct AbsentMembers {
     storage: Storage,
     hosts: Arc<Hosts>,
     accounts: Arc<Accounts>,
-    directory: Arc<Directory>,
+    directory: Arc<SessionDirectory>,
     session_table: Arc<SessionTable>,
     trust_policy: Arc<TrustPolicy>,
     tracer: Arc<Tracer>,
@@ -77,7 +77,7 @@ impl AbsentMembers {
     }
 
     /// Routing stage that tracks a client's registration with a remote room.
-    pub fn track_registration<'a>(&'a self, _router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
+    pub fn track_registration<'a>(&'a self, _router: &'a Arc<Router>, flow: &'a mut RoutingState<'_>) -> Verdict<'a> {
         let is_request = matches!(flow.stanza.kind, Kind::Iq(IqType::Get | IqType::Set));
         if !is_request || !flow.stanza.has("query", ns::REGISTER) {
             return Verdict::Continue;
@@ -86,7 +86,7 @@ impl AbsentMembers {
     }
 
     /// Tracks a client's request to opt in to or out of a room's messages, or to fetch its registration form.
-    async fn on_registration_request(&self, flow: &Flow<'_>) -> Result<(), StanzaError> {
+    async fn on_registration_request(&self, flow: &RoutingState<'_>) -> Result<(), StanzaError> {
         let (Some(sender), Some(room)) = (flow.sender_session, &flow.stanza.to) else {
             return Ok(());
         };
@@ -107,12 +107,12 @@ impl AbsentMembers {
         let stored = self.set_registration(&sender.account, room, registration.nick()).await;
         stored.map_err(|error| match error {
             StorageError::TooLarge { .. } => StanzaError::with_text(Condition::NotAcceptable, error.to_string()),
-            error => unavailable("storing a room registration", &error),
+            error => database_stanza_error("storing a room registration", &error),
         })
     }
 
     /// Routing stage that inspects a remote room's registration form on its way to a client on this node.
-    pub fn track_form<'a>(&'a self, _router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
+    pub fn track_form<'a>(&'a self, _router: &'a Arc<Router>, flow: &'a mut RoutingState<'_>) -> Verdict<'a> {
         if !is_registration_form(&flow.stanza) {
             return Verdict::Continue;
         }
@@ -194,7 +194,7 @@ impl AbsentMembers {
 
     /// Routing stage that wakes absent devices for a groupchat message from a room that the user has registered with.
     /// Consumes the message if it is addressed to the bare JID.
-    pub fn take_room_message<'a>(&'a self, router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
+    pub fn take_room_message<'a>(&'a self, router: &'a Arc<Router>, flow: &'a mut RoutingState<'_>) -> Verdict<'a> {
         let message = &flow.stanza;
         // A nonzero hop count means that another node has already routed the message.
         let (Kind::Message(MessageType::Groupchat), 0, Some(account)) = (message.kind, flow.hops, &flow.recipient)
@@ -289,7 +289,7 @@ impl AbsentMembers {
     pub(crate) async fn wake_without_sessions(&self, router: &Arc<Router>, message: Stanza) {
         let Some(to) = &message.to else { return };
         let found = self.accounts.find(&to.to_bare()).await;
-        let found = found.map_err(|error| unavailable("looking up an account", &error));
+        let found = found.map_err(|error| database_stanza_error("looking up an account", &error));
         let Ok(Some(account)) = found else { return };
         if let Err(error) = account.profile(&self.storage).await {
             tracing::warn!(target: "push", %error, "failed to read room member's push registrations");
@@ -351,7 +351,7 @@ impl AbsentMembers {
         if !must_store {
             return Ok(());
         }
-        let Some(feature) = router.features().ports().message_store.as_deref() else {
+        let Some(feature) = router.features().providers().message_store.as_deref() else {
             return Ok(());
         };
         let message = UndeliveredMessage {
@@ -381,11 +381,11 @@ impl AbsentMembers {
     pub(crate) async fn send_to_absent(&self, router: &Arc<Router>, message: Stanza, present: &[Jid]) {
         let Some(to) = &message.to else { return };
         let found = self.accounts.find(to).await;
-        let found = found.map_err(|error| unavailable("looking up an account", &error));
+        let found = found.map_err(|error| database_stanza_error("looking up an account", &error));
         let Some(account) = found.ok().flatten().filter(|account| !account.is_anonymous) else {
             return;
         };
-        let mut flow = Flow::new(message, None);
+        let mut flow = RoutingState::new(message, None);
         if router.run_recipient_stages(&mut flow, &account).await == Ok(true) {
             // Quota rejections are already counted by a metric.
             let _ = self.deliver_to_absent(router, &account, &flow.stanza, present).await;

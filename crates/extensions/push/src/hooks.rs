@@ -7,8 +7,8 @@ use async_trait::async_trait;
 use futures_util::future::BoxFuture;
 use protocol::{Jid, Stanza};
 use router::{
-    Account, Delivery, DeviceHooks, DisconnectedStream, EnqueueError, Flow, HibernatedSession, HibernatedStream,
-    Hibernation, JoinedRoom, Router, Session, SessionEntry, TransferredSession,
+    Account, Delivery, DeviceHooks, DisconnectedStream, EnqueueError, HibernatedSession, HibernatedStream, Hibernation,
+    JoinedRoom, Router, RoutingState, Session, SessionEntry, TransferredSession,
 };
 use storage::StorageError;
 
@@ -34,7 +34,7 @@ impl DeviceHooks for Devices {
         self.absent_members.inspect_forwarded(session, stanza)
     }
 
-    fn stored_offline(&self, flow: &Flow<'_>, account: &Account) {
+    fn stored_offline(&self, flow: &RoutingState<'_>, account: &Account) {
         self.waker.trace_no_push(flow, account);
     }
 

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use router::{Account, ClusterState, Core, Directory, Router, Session};
+use router::{Account, ClusterState, Core, Router, Session, SessionDirectory};
 use storage::{Storage, StorageError};
 
 use crate::{Devices, Hibernator};
@@ -13,7 +13,7 @@ use crate::{Devices, Hibernator};
 /// Keeps push registrations in sync with the database and with their sessions.
 pub struct Registrations {
     storage: Storage,
-    directory: Arc<Directory>,
+    directory: Arc<SessionDirectory>,
     cluster_state: Arc<ClusterState>,
     hibernator: Arc<Hibernator>,
 }

@@ -3,7 +3,7 @@
 use std::sync::{Arc, OnceLock};
 
 use protocol::{Jid, Kind, PresenceType, Stanza};
-use router::{Context, Feature, FilterResult, Flow, Hosts, Phase, Session, SessionEntry, Side, async_trait};
+use router::{Context, Feature, FilterResult, Hosts, Phase, RoutingState, Session, SessionEntry, Side, async_trait};
 
 use crate::{LiveSettings, Privileges, Server};
 
@@ -57,7 +57,7 @@ impl Feature for PrivilegedPresence {
         &[(Side::Sending, Phase::Observe)]
     }
 
-    fn filter(&self, _side: Side, _phase: Phase, flow: &mut Flow<'_>) -> FilterResult {
+    fn filter(&self, _side: Side, _phase: Phase, flow: &mut RoutingState<'_>) -> FilterResult {
         if let Kind::Presence(PresenceType::Available | PresenceType::Unavailable) = flow.stanza.kind
             && flow.stanza.to.is_none()
         {

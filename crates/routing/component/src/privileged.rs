@@ -187,7 +187,7 @@ impl Server {
             .local()
             .zip(router.hosts().id(host))
             .ok_or(Condition::ItemNotFound)?;
-        let unavailable = |error| router::unavailable("looking up a component's account", &error);
+        let unavailable = |error| router::database_stanza_error("looking up a component's account", &error);
         match accounts.find(host, name).await.map_err(unavailable)? {
             None => {
                 let no_password = Credentials::default();

@@ -4,7 +4,7 @@ use std::sync::Weak;
 
 use bytes::Bytes;
 use protocol::{Condition, Jid, Stanza, StanzaError, xep::disco::Item};
-use router::{Context, Flow, Service, async_trait, expects_response};
+use router::{Context, RoutingState, Service, async_trait, expects_response};
 use serde::{Deserialize, Serialize};
 
 use crate::Server;
@@ -34,7 +34,7 @@ pub(crate) fn not_connected() -> StanzaError {
 
 #[async_trait]
 impl Service for ComponentService {
-    async fn receive(&self, cx: &Context, flow: &mut Flow<'_>) -> Result<(), StanzaError> {
+    async fn receive(&self, cx: &Context, flow: &mut RoutingState<'_>) -> Result<(), StanzaError> {
         let is_from_guest = cx.is_caused_by_guest(flow).await;
         let domain = flow.stanza.to.as_ref().map_or("", Jid::domain);
         let result = match self.0.upgrade() {
@@ -86,7 +86,7 @@ impl Service for ComponentService {
         NAME
     }
 
-    async fn node_message(&self, _cx: &Context, node: u64, message: Bytes) {
+    async fn on_peer_message(&self, _cx: &Context, node: u64, message: Bytes) {
         let Some(server) = self.0.upgrade() else { return };
         match base::rpc::decode(node, &message) {
             Some(Message::Stanza(xml)) => {

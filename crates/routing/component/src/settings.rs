@@ -24,7 +24,7 @@ pub struct Settings {
     #[effects(PersistentAccess)]
     pub components: Vec<ComponentSecret>,
     /// Enter the domain of each component that guests may use.
-    #[property("components.for_guests", "Components available to guests", list = router::DOMAINS)]
+    #[property("components.for_guests", "Components available to guests", list = router::DOMAIN_LIST_VALIDATOR)]
     #[effects(none)]
     pub for_guests: Vec<String>,
     /// Lets components act on behalf of users (XEP-0356). The privileges are gateway, roster, roster-get, message,

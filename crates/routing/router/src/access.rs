@@ -10,8 +10,8 @@ use storage::{Invalidation, SessionData, SessionStart, Storage, StorageError, wi
 use tokio::time::timeout;
 
 use crate::{
-    Account, Accounts, ClientInfo, ClusterState, Core, Directory, Forwarder, Hosts, Resync, Session, SessionTable,
-    database_timeout::with_database_timeout, peers::frame::Frame, resync, unavailable,
+    Account, Accounts, ClientInfo, ClusterState, Core, Forwarder, Hosts, Resync, Session, SessionDirectory,
+    SessionTable, database_stanza_error, database_timeout::with_database_timeout, peers::frame::Frame, resync,
 };
 
 /// How long a Bind 2 (XEP-0386) login waits for all nodes to write their pending messages to the database. If they
@@ -24,7 +24,7 @@ pub struct AccessControl {
     pub(crate) storage: Storage,
     pub(crate) hosts: Arc<Hosts>,
     pub(crate) accounts: Arc<Accounts>,
-    pub(crate) directory: Arc<Directory>,
+    pub(crate) directory: Arc<SessionDirectory>,
     pub(crate) cluster_state: Arc<ClusterState>,
     session_table: Arc<SessionTable>,
     resync: Arc<Resync>,
@@ -50,7 +50,7 @@ impl AccessControl {
         match self.is_login_valid(session, &session.client).await {
             Ok(true) => Ok(()),
             Ok(false) => Err(stale_login_error()),
-            Err(error) => Err(unavailable("binding a resource", &error)),
+            Err(error) => Err(database_stanza_error("binding a resource", &error)),
         }
     }
 
@@ -102,7 +102,7 @@ impl AccessControl {
                 Ok(None)
             }
             Ok(SessionStart::Rejected) => Err(stale_login_error()),
-            Err(error) => Err(unavailable("binding a resource", &error)),
+            Err(error) => Err(database_stanza_error("binding a resource", &error)),
         }
     }
 
@@ -117,7 +117,7 @@ impl AccessControl {
         match self.is_device_valid(session).await {
             Ok(true) => Ok(()),
             Ok(false) => Err(stale_login_error()),
-            Err(error) => Err(unavailable("binding a resource", &error)),
+            Err(error) => Err(database_stanza_error("binding a resource", &error)),
         }
     }
 
@@ -216,7 +216,7 @@ impl AccessControl {
         let not_found = || StanzaError::with_text(Condition::ItemNotFound, format!("account {jid} not found"));
         let (localpart, host) = jid.local().zip(self.hosts.id(jid.domain())).ok_or_else(not_found)?;
         let found = with_database_timeout(self.storage.accounts().find(host, localpart)).await;
-        let found = found.map_err(|error| unavailable("looking up an account", &error))?;
+        let found = found.map_err(|error| database_stanza_error("looking up an account", &error))?;
         let found = found.ok_or_else(not_found)?;
         if found.is_locked(self.storage.now()) || found.link.deprovisioned_at.is_some() {
             let text = format!("account {jid} is locked");

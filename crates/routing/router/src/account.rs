@@ -33,7 +33,7 @@ use crate::{
     database_timeout::with_database_timeout,
     in_flight::InFlight,
     peers::{ClusterState, frame::Frame},
-    shared_groups::{SharedRoster, SharedSubscription, Sharing},
+    shared_groups::{SharedGroupState, SharedRoster, SharedSubscription},
 };
 
 pub use new_account_limits::NewAccountLimits;
@@ -80,7 +80,7 @@ pub struct Account {
     /// Used to notify peers of changes. `None` for guests.
     cluster_state: Option<Arc<ClusterState>>,
     /// Shared groups. `None` for guests, who cannot be group members.
-    sharing: Option<Arc<Sharing>>,
+    sharing: Option<Arc<SharedGroupState>>,
     delivery_lock: tokio::sync::Mutex<()>,
     /// The roster version guarded by `roster_push_lock`.
     pushed_version: Arc<tokio::sync::Mutex<Option<i64>>>,
@@ -132,7 +132,7 @@ impl Account {
     }
 
     /// Connects the account to the cluster and to shared groups.
-    pub(crate) fn with_cluster(mut self, cluster_state: Arc<ClusterState>, sharing: Arc<Sharing>) -> Self {
+    pub(crate) fn with_cluster(mut self, cluster_state: Arc<ClusterState>, sharing: Arc<SharedGroupState>) -> Self {
         self.cluster_state = Some(cluster_state);
         self.sharing = Some(sharing);
         self
@@ -320,7 +320,7 @@ impl Account {
         sharing.map_or(0, |sharing| sharing.current().fingerprint(&self.jid))
     }
 
-    fn check_shared_groups(&self, predicate: impl FnOnce(&Sharing) -> bool) -> bool {
+    fn check_shared_groups(&self, predicate: impl FnOnce(&SharedGroupState) -> bool) -> bool {
         self.sharing.as_ref().is_some_and(|sharing| predicate(sharing))
     }
 

@@ -58,7 +58,7 @@ impl Router {
             for (id, jid) in &owners {
                 let Ok(jid) = jid.parse::<Jid>() else { continue };
                 let owner = self.accounts().get_or_insert(*id, &jid);
-                if let Some(subscriptions) = &self.features().ports().subscriptions {
+                if let Some(subscriptions) = &self.features().providers().subscriptions {
                     subscriptions.contact_removed(&cx, &owner, contact).await;
                 }
             }

@@ -17,7 +17,7 @@ use crate::{
     Account, Hosts, NewAccountLimits, Profile, RecipientProvisioner, Resync,
     database_timeout::with_database_timeout,
     peers::{ClusterState, frame::Frame},
-    shared_groups::Sharing,
+    shared_groups::SharedGroupState,
 };
 
 /// Minimum number of insertions between eviction sweeps, each of which scans the whole cache.
@@ -36,7 +36,7 @@ pub struct Accounts {
     storage: Storage,
     hosts: Arc<Hosts>,
     cluster_state: Arc<ClusterState>,
-    sharing: Arc<Sharing>,
+    sharing: Arc<SharedGroupState>,
     resync: Arc<Resync>,
     cache: Mutex<Cache>,
     /// Creates accounts on demand for recipients who so far exist only in an authentication backend, such as LDAP.
@@ -130,7 +130,7 @@ impl Accounts {
         storage: Storage,
         hosts: Arc<Hosts>,
         cluster_state: Arc<ClusterState>,
-        sharing: Arc<Sharing>,
+        sharing: Arc<SharedGroupState>,
         resync: Arc<Resync>,
         capacity: usize,
     ) -> Self {

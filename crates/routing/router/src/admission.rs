@@ -34,7 +34,7 @@ const CONTACTS: ClassLimit = ClassLimit { soft: 24, hard: 30 };
 /// the room.
 const ROOMS: ClassLimit = ClassLimit { soft: 28, hard: 28 };
 
-pub(crate) const INBOX: Limit = Limit {
+pub(crate) const INBOX_LIMIT: Limit = Limit {
     name: "sessions_inbox",
     subject: "Stanzas queued for a client that cannot be stored, such as presence",
     unit: Unit::Count,
@@ -85,14 +85,14 @@ impl Admission {
             return FilterResult::Continue;
         };
 
-        INBOX.count_rejection();
+        INBOX_LIMIT.count_rejection();
         self.tracer.trace_session(session, stanza, crate::Step::InboxFull);
         // Report the sender as a possible abuser only if it is a stranger who exceeded its own quota. Responses are
         // exempt because the client may have requested them. Contacts are exempt because they are only rejected when
         // the client is far behind, which need not be their fault.
         let is_response = matches!(stanza.kind, Kind::Iq(kind) if !kind.is_request());
         if sender.trust.is_stranger() && exceeded == BudgetExceeded::Quota && !is_response {
-            self.abuse_control.record_limit_hit(&sender.jid, &INBOX);
+            self.abuse_control.record_limit_hit(&sender.jid, &INBOX_LIMIT);
         }
         rejection_error(sender.trust, stanza).map_or(FilterResult::Drop, FilterResult::Reject)
     }
@@ -120,7 +120,7 @@ impl Admission {
         for occupant in session.directed_recipients().into_iter().filter(is_in_room) {
             session.remove_directed_presence(&occupant);
             self.forwarder
-                .send_to_session(session, removed_from_room(occupant.clone()).to(session.jid.clone()));
+                .send_to_session(session, room_removal_presence(occupant.clone()).to(session.jid.clone()));
             let leave_presence = Stanza::presence(PresenceType::Unavailable).from(session.jid.clone());
             let router = router.clone();
             self.cluster_state
@@ -189,7 +189,7 @@ fn is_self_presence(stanza: &Stanza) -> bool {
 }
 
 /// Builds the presence that notifies `occupant` of its removal from a room for technical reasons (XEP-0045 §15.6).
-pub fn removed_from_room(occupant: Jid) -> Stanza {
+pub fn room_removal_presence(occupant: Jid) -> Stanza {
     let item = Element::new("item", ns::MUC_USER)
         .attr("affiliation", "none")
         .attr("role", "none");

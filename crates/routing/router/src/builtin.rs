@@ -6,7 +6,7 @@ use std::sync::Arc;
 use protocol::{Condition, IqType, Kind, PresenceType, Stanza, StanzaError, ns};
 use storage::{LogDirection, events::EventType};
 
-use crate::{Account, Flow, Router, Session, Side, Step, Verdict};
+use crate::{Account, Router, RoutingState, Session, Side, Step, Verdict};
 
 pub use crate::{
     multicast::expand_multicast,
@@ -15,7 +15,7 @@ pub use crate::{
 
 /// Dispatches stanzas from the server's end-to-end self-test (`hearth self-test`) directly, so that they skip the
 /// remaining sender-side stages.
-pub fn isolate_self_test<'a>(router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
+pub fn isolate_self_test<'a>(router: &'a Arc<Router>, flow: &'a mut RoutingState<'_>) -> Verdict<'a> {
     let Some(sender) = flow.sender_session.filter(|sender| sender.account.is_self_test) else {
         return Verdict::Continue;
     };
@@ -27,29 +27,29 @@ pub fn isolate_self_test<'a>(router: &'a Arc<Router>, flow: &'a mut Flow<'_>) ->
 }
 
 /// Runs the features' filters for [`Side::Sending`].
-pub fn sender_filters<'a>(router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
+pub fn sender_filters<'a>(router: &'a Arc<Router>, flow: &'a mut RoutingState<'_>) -> Verdict<'a> {
     router.features().filter(Side::Sending, flow).into()
 }
 
 /// Records the recipient if the stanza reveals the client's full JID to it.
-pub fn remember_recipient<'a>(_router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
+pub fn remember_recipient<'a>(_router: &'a Arc<Router>, flow: &'a mut RoutingState<'_>) -> Verdict<'a> {
     record_recipient(flow);
     Verdict::Continue
 }
 
 /// Records that the user has written to a JID outside the roster, so that replies count as coming from a contact.
-pub fn remember_correspondent<'a>(router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
+pub fn remember_correspondent<'a>(router: &'a Arc<Router>, flow: &'a mut RoutingState<'_>) -> Verdict<'a> {
     router.correspondents.record_correspondent(flow);
     Verdict::Continue
 }
 
 /// Adds a message to its sender's archive, and sends carbons to the sender's other clients.
-pub fn archive_and_copy<'a>(router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
+pub fn archive_and_copy<'a>(router: &'a Arc<Router>, flow: &'a mut RoutingState<'_>) -> Verdict<'a> {
     record_sent_message(router, flow).into()
 }
 
 /// Consumes the response to a request that this server has sent.
-pub fn take_response<'a>(router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
+pub fn take_response<'a>(router: &'a Arc<Router>, flow: &'a mut RoutingState<'_>) -> Verdict<'a> {
     if router.request_tracker.take_response(&flow.stanza) {
         Verdict::Stop
     } else {
@@ -59,7 +59,7 @@ pub fn take_response<'a>(router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Ver
 
 /// Re-evaluates whether the message's delivery trace counts toward the quota for strangers or for known senders. This
 /// could not be decided before the recipient's contacts were loaded.
-pub fn reclassify_trace<'a>(router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
+pub fn reclassify_trace<'a>(router: &'a Arc<Router>, flow: &'a mut RoutingState<'_>) -> Verdict<'a> {
     if flow.recipient.is_some() {
         router.tracer.reclassify_trace(flow);
     }
@@ -67,7 +67,7 @@ pub fn reclassify_trace<'a>(router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> 
 }
 
 /// Runs the features' filters for [`Side::Receiving`].
-pub fn recipient_filters<'a>(router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
+pub fn recipient_filters<'a>(router: &'a Arc<Router>, flow: &'a mut RoutingState<'_>) -> Verdict<'a> {
     if flow.recipient.is_none() {
         return Verdict::Continue;
     }
@@ -101,7 +101,7 @@ fn check_self_test(router: &Router, sender: &Session, stanza: &Stanza) -> Result
 ///
 /// Subscription stanzas do not, since they are sent from the bare JID. Nor do IQs to another user's bare JID, which the
 /// server handles. The client's own host is never recorded.
-fn record_recipient(flow: &Flow<'_>) {
+fn record_recipient(flow: &RoutingState<'_>) {
     let (Some(sender), Some(to)) = (flow.sender_session, &flow.stanza.to) else {
         return;
     };
@@ -121,7 +121,7 @@ fn record_recipient(flow: &Flow<'_>) {
 
 /// Archives a message for its sender and sends carbons to the sender's other clients. Messages to the sender's own
 /// account are skipped, because they are archived and copied on receipt.
-fn record_sent_message(router: &Arc<Router>, flow: &Flow<'_>) -> Result<(), StanzaError> {
+fn record_sent_message(router: &Arc<Router>, flow: &RoutingState<'_>) -> Result<(), StanzaError> {
     let (Kind::Message(_), Some(sender), Some(to)) = (flow.stanza.kind, flow.sender_session, &flow.stanza.to) else {
         return Ok(());
     };

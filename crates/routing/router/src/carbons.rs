@@ -26,9 +26,9 @@ use protocol::{
 use storage::LogId;
 
 use crate::{
-    Account, Admission, ClusterState, Core, Delivery, Directory, Flow, Forwarder, Router, Session, SessionEntry,
-    SessionTable, Tracer,
-    message_rules::should_copy,
+    Account, Admission, ClusterState, Core, Delivery, Forwarder, Router, RoutingState, Session, SessionDirectory,
+    SessionEntry, SessionTable, Tracer,
+    message_rules::should_carbon_copy,
     message_store,
     peers::{
         Entries,
@@ -106,7 +106,7 @@ impl CarbonRecipients {
 pub(crate) fn should_copy_received(stanza: &Stanza, session: Option<&Session>) -> bool {
     match (stanza.kind, session) {
         (Kind::Message(MessageType::Error), Some(session)) => session.copied_messages.lock().matches_error(stanza),
-        _ => should_copy(stanza, Carbon::Received),
+        _ => should_carbon_copy(stanza, Carbon::Received),
     }
 }
 
@@ -136,7 +136,7 @@ pub(crate) fn wrap_for_session(session: &Session, message: Stanza) -> Stanza {
 
 /// Sends carbons that do not share a row with their message.
 pub(crate) struct Carbons {
-    directory: Arc<Directory>,
+    directory: Arc<SessionDirectory>,
     cluster_state: Arc<ClusterState>,
     session_table: Arc<SessionTable>,
     forwarder: Arc<Forwarder>,
@@ -159,7 +159,7 @@ impl Carbons {
     /// Copies an outgoing message to the sender's other clients. `row` is the message's row in the sender's archive.
     pub(crate) fn copy_sent(&self, router: &Arc<Router>, session: &Session, message: &Stanza, row: Option<LogId>) {
         if let Some(to) = &message.to
-            && should_copy(message, Carbon::Sent)
+            && should_carbon_copy(message, Carbon::Sent)
             && self.copy_to_others(router, session, Carbon::Sent, message, row)
         {
             session.copied_messages.lock().add(to, message.id.as_deref());
@@ -178,11 +178,11 @@ impl Carbons {
     pub(crate) async fn copy_undelivered(
         &self,
         router: &Arc<Router>,
-        flow: &mut Flow<'_>,
+        flow: &mut RoutingState<'_>,
         account: &Account,
         row: Option<LogId>,
     ) {
-        let is_copied = flow.hops == 0 && should_copy(&flow.stanza, Carbon::Received);
+        let is_copied = flow.hops == 0 && should_carbon_copy(&flow.stanza, Carbon::Received);
         if !is_copied || !self.session_table.has_sessions(&account.jid) {
             return;
         }

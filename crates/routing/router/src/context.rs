@@ -11,8 +11,8 @@ use storage::{LogDirection, LogId, Storage, StorageError, StoredMessage};
 
 use crate::{
     Account, DomainTaken, Features, Hosts, LockError, LogCursor, Registration, RequestError, ResponsePermit, Router,
-    Service, Session, SessionEntry, SharingIndex, Tracer, TrustPolicy, UndeliveredMessage, WorkGuard,
-    session_directory::Sessions, unavailable,
+    Service, Session, SessionEntry, SharedGroupIndex, Tracer, TrustPolicy, UndeliveredMessage, WorkGuard,
+    database_stanza_error, session_directory::Sessions,
 };
 
 /// A handle through which features and services access storage and sessions, and send stanzas. Cheap to clone.
@@ -20,7 +20,7 @@ use crate::{
 pub struct Context {
     pub(crate) router: Arc<Router>,
     /// The user to whom stanzas sent through this handle are attributed. See
-    /// [`Flow::initiator`](crate::Flow::initiator).
+    /// [`RoutingState::initiator`](crate::RoutingState::initiator).
     pub(crate) initiator: Option<Jid>,
 }
 
@@ -169,7 +169,7 @@ impl Context {
     /// Logs that the database operation described by `operation` failed, and returns the stanza error to respond with.
     #[must_use]
     pub fn unavailable(&self, operation: &str, error: &StorageError) -> StanzaError {
-        unavailable(operation, error)
+        database_stanza_error(operation, error)
     }
 }
 
@@ -389,19 +389,19 @@ impl Context {
 impl Context {
     /// Returns the current shared group index.
     #[must_use]
-    pub fn sharing(&self) -> Arc<SharingIndex> {
+    pub fn sharing(&self) -> Arc<SharedGroupIndex> {
         self.router.sharing.index()
     }
 
     /// Returns the online accounts that have `account` in their rosters through a shared group.
     #[must_use]
-    pub fn shared_watchers(&self, index: &SharingIndex, account: &Jid) -> Vec<Jid> {
+    pub fn shared_watchers(&self, index: &SharedGroupIndex, account: &Jid) -> Vec<Jid> {
         self.router.sharing.shared_watchers(index, account)
     }
 
     /// Returns the online accounts that `account` has in its roster through a shared group.
     #[must_use]
-    pub fn shared_contacts(&self, index: &SharingIndex, account: &Jid) -> Vec<Jid> {
+    pub fn shared_contacts(&self, index: &SharedGroupIndex, account: &Jid) -> Vec<Jid> {
         self.router.sharing.shared_contacts(index, account)
     }
 }
@@ -409,15 +409,15 @@ impl Context {
 /// Sending.
 impl Context {
     /// Returns a handle that attributes the stanzas it sends to `user`. See
-    /// [`Flow::initiator`](crate::Flow::initiator).
+    /// [`RoutingState::initiator`](crate::RoutingState::initiator).
     #[must_use]
     pub fn on_behalf_of(&self, user: &Jid) -> Self {
         self.router.context_for(Some(user.to_bare()))
     }
 
-    /// Returns whether the stanza's sender or [initiator](crate::Flow::initiator) is a guest, even one that has since
-    /// left.
-    pub async fn is_caused_by_guest(&self, flow: &crate::Flow<'_>) -> bool {
+    /// Returns whether the stanza's sender or [initiator](crate::RoutingState::initiator) is a guest, even one that has
+    /// since left.
+    pub async fn is_caused_by_guest(&self, flow: &crate::RoutingState<'_>) -> bool {
         if let Some(sender) = flow.sender_session {
             return sender.account.is_anonymous;
         }
@@ -429,7 +429,8 @@ impl Context {
         !matches!(self.find_account(user).await, Ok(Some(account)) if !account.is_anonymous)
     }
 
-    /// Returns a handle with no [initiator](crate::Flow::initiator), for stanzas that their recipients requested.
+    /// Returns a handle with no [initiator](crate::RoutingState::initiator), for stanzas that their recipients
+    /// requested.
     #[must_use]
     pub fn without_initiator(&self) -> Self {
         self.router.context()
@@ -467,13 +468,13 @@ impl Context {
     }
 
     /// Sends a message to the same feature on every peer where one of `accounts` has a session. See
-    /// [`Feature::node_message`](crate::Feature::node_message).
+    /// [`Feature::on_peer_message`](crate::Feature::on_peer_message).
     pub fn send_to_nodes<'a>(&self, feature: &str, accounts: impl IntoIterator<Item = &'a Jid>, stanza: &Stanza) {
         self.router.forwarder.send_to_nodes(feature, accounts, stanza);
     }
 
-    /// Calls [`Feature::node_message`](crate::Feature::node_message) on every node with a resource of the account,
-    /// including this one, so that one handler serves all resources. Waits only for this node.
+    /// Calls [`Feature::on_peer_message`](crate::Feature::on_peer_message) on every node with a resource of the
+    /// account, including this one, so that one handler serves all resources. Waits only for this node.
     pub async fn send_to_account_nodes(&self, feature: &str, account: &Jid, stanza: Stanza) {
         self.send_to_nodes(feature, [account], &stanza);
 
@@ -484,7 +485,7 @@ impl Context {
         if let Some(account) = local
             && let Some(feature) = self.features().find_by_name(feature)
         {
-            feature.node_message(self, &account, stanza).await;
+            feature.on_peer_message(self, &account, stanza).await;
         }
     }
 

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use storage::{Host, Storage};
 
 use crate::{
-    Accounts, ClusterState, Directory, Forwarder, Hosts, Resync, Services, SessionTable, Settings, Sharing, Tracer,
-    TrustPolicy,
+    Accounts, ClusterState, Forwarder, Hosts, Resync, Services, SessionDirectory, SessionTable, Settings,
+    SharedGroupState, Tracer, TrustPolicy,
 };
 
 /// The router's base components, bundled for assembly. Constructors clone the ones they depend on, and
@@ -21,7 +21,7 @@ pub struct Core {
     /// The cache of local accounts.
     pub accounts: Arc<Accounts>,
     /// This node's sessions.
-    pub directory: Arc<Directory>,
+    pub directory: Arc<SessionDirectory>,
     /// Cluster membership and background work.
     pub cluster_state: Arc<ClusterState>,
     /// The cluster-wide session table.
@@ -34,7 +34,7 @@ pub struct Core {
     pub forwarder: Arc<Forwarder>,
     /// Records delivery traces.
     pub tracer: Arc<Tracer>,
-    pub(crate) sharing: Arc<Sharing>,
+    pub(crate) sharing: Arc<SharedGroupState>,
     pub(crate) settings: Settings,
 }
 
@@ -45,9 +45,9 @@ impl Core {
         let hosts = Arc::new(Hosts::new(hosts));
         let services = Arc::new(Services::new(hosts.clone()));
         let cluster_state = ClusterState::new(storage.clone());
-        let directory = Arc::new(Directory::default());
+        let directory = Arc::new(SessionDirectory::default());
         let session_table = Arc::new(SessionTable::new(&directory, &cluster_state, settings.inbox_stanzas));
-        let sharing = Arc::new(Sharing::new(session_table.clone()));
+        let sharing = Arc::new(SharedGroupState::new(session_table.clone()));
         let resync = Arc::new(Resync::new());
         let accounts = Arc::new(Accounts::new(
             storage.clone(),

@@ -19,8 +19,8 @@ use storage::{AccountId, Correspondent, Storage, StorageError};
 use tokio::time::sleep;
 
 use crate::{
-    Account, Accounts, ClusterState, Core, Flow, Services, SessionTable, Trust, TrustPolicy,
-    message_rules::has_readable_content,
+    Account, Accounts, ClusterState, Core, RoutingState, Services, SessionTable, Trust, TrustPolicy,
+    message_rules::has_user_content,
     peers::frame::{self, Frame},
     solicited_traffic,
 };
@@ -134,7 +134,7 @@ impl CorrespondentLog {
     }
 
     /// Records the recipient of a client's stanza as a correspondent if the user deliberately contacted a stranger.
-    pub(crate) fn record_correspondent(&self, flow: &Flow<'_>) {
+    pub(crate) fn record_correspondent(&self, flow: &RoutingState<'_>) {
         let (Some(session), Some(to)) = (flow.sender_session, &flow.stanza.to) else {
             return;
         };
@@ -189,7 +189,7 @@ impl CorrespondentLog {
     fn is_deliberate(&self, stanza: &Stanza, to: &Jid) -> bool {
         match stanza.kind {
             Kind::Message(MessageType::Error | MessageType::Headline) => false,
-            Kind::Message(_) => has_readable_content(stanza),
+            Kind::Message(_) => has_user_content(stanza),
             Kind::Presence(PresenceType::Available) => stanza.has("x", ns::MUC),
             // A subscription to a remote PubSub service. Local services are excluded, because their PubSub node owners
             // can subscribe users without consent.

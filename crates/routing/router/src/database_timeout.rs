@@ -21,7 +21,7 @@ pub async fn with_database_timeout<T>(query: impl Future<Output = Result<T, Stor
 /// Logs a failed database operation, and returns the stanza error to respond with. `operation` describes the operation, as
 /// in "loading an account".
 #[must_use]
-pub fn unavailable(operation: &str, error: &StorageError) -> StanzaError {
+pub fn database_stanza_error(operation: &str, error: &StorageError) -> StanzaError {
     tracing::warn!(target: "router", %error, "{operation} failed");
     base::metrics::DATABASE_ERRORS.increment();
     StanzaError::with_text(

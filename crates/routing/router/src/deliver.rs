@@ -15,8 +15,8 @@ use protocol::{Condition, Jid, StanzaError};
 use storage::Storage;
 
 use crate::{
-    Account, Accounts, Admission, ClusterState, Core, Directory, Features, FilterResult, Flow, Forwarder,
-    MessageEvents, MessageLog, Point, Replayer, Router, SessionTable, Step, Tracer, UndeliveredMessage,
+    Account, Accounts, Admission, ClusterState, Core, Features, FilterResult, Forwarder, MessageEvents, MessageLog,
+    PipelinePoint, Replayer, Router, RoutingState, SessionDirectory, SessionTable, Step, Tracer, UndeliveredMessage,
     carbons::Carbons, expects_response, message_rules::should_store,
 };
 use deduplication::DuplicateTracker;
@@ -27,7 +27,7 @@ use recipients::Route;
 pub(crate) struct MessageDelivery {
     storage: Storage,
     accounts: Arc<Accounts>,
-    directory: Arc<Directory>,
+    directory: Arc<SessionDirectory>,
     cluster_state: Arc<ClusterState>,
     session_table: Arc<SessionTable>,
     forwarder: Arc<Forwarder>,
@@ -70,7 +70,11 @@ impl MessageDelivery {
     }
 
     /// Delivers a message. One without a `to` attribute goes to the sender's own account (RFC 6120 §10.3.1).
-    pub(crate) async fn deliver_message(&self, router: &Arc<Router>, flow: &mut Flow<'_>) -> Result<(), StanzaError> {
+    pub(crate) async fn deliver_message(
+        &self,
+        router: &Arc<Router>,
+        flow: &mut RoutingState<'_>,
+    ) -> Result<(), StanzaError> {
         let to = match (&flow.stanza.to, flow.sender_session) {
             (Some(to), _) => to.clone(),
             (None, Some(sender)) => sender.account.jid.clone(),
@@ -87,7 +91,7 @@ impl MessageDelivery {
     }
 
     /// Offers a message addressed to a host to each feature, and returns whether one handled it.
-    async fn deliver_to_host(&self, router: &Arc<Router>, flow: &Flow<'_>) -> bool {
+    async fn deliver_to_host(&self, router: &Arc<Router>, flow: &RoutingState<'_>) -> bool {
         let cx = router.context();
         for feature in self.features.iter() {
             if feature.host_message(&cx, &flow.stanza).await {
@@ -97,7 +101,12 @@ impl MessageDelivery {
         false
     }
 
-    async fn deliver_to_account(&self, router: &Arc<Router>, flow: &mut Flow<'_>, to: &Jid) -> Result<(), StanzaError> {
+    async fn deliver_to_account(
+        &self,
+        router: &Arc<Router>,
+        flow: &mut RoutingState<'_>,
+        to: &Jid,
+    ) -> Result<(), StanzaError> {
         let account = match self.directory.sessions(to.bare_str()).first() {
             Some(session) => Some(session.account.clone()),
             None => self.accounts.find_recipient(flow, to).await?,
@@ -106,10 +115,10 @@ impl MessageDelivery {
             Some(account) => router.run_recipient_stages(flow, account).await?,
             None => {
                 self.tracer.trace_flow(flow, Step::UnknownAccount);
-                router.run_stages(Point::ToAccount, flow).await?
+                router.run_stages(PipelinePoint::ToAccount, flow).await?
             }
         };
-        if !is_admitted || !router.run_stages(Point::Message, flow).await? {
+        if !is_admitted || !router.run_stages(PipelinePoint::Message, flow).await? {
             return Ok(());
         }
 
@@ -124,7 +133,7 @@ impl MessageDelivery {
         {
             return Ok(());
         }
-        if !router.run_stages(Point::Deliver, flow).await? {
+        if !router.run_stages(PipelinePoint::Deliver, flow).await? {
             return Ok(());
         }
 
@@ -159,13 +168,13 @@ impl MessageDelivery {
     async fn is_within_quota(
         &self,
         router: &Arc<Router>,
-        flow: &mut Flow<'_>,
+        flow: &mut RoutingState<'_>,
         account: &Arc<Account>,
     ) -> Result<bool, StanzaError> {
         if account.is_anonymous || !should_store(&flow.stanza) {
             return Ok(true);
         }
-        let Some(feature) = self.features.ports().message_store.as_deref() else {
+        let Some(feature) = self.features.providers().message_store.as_deref() else {
             return Ok(true);
         };
         if !self.session_table.has_sessions(&account.jid) {
@@ -189,7 +198,7 @@ impl MessageDelivery {
     fn deliver_to_sessions(
         &self,
         router: &Arc<Router>,
-        flow: &mut Flow<'_>,
+        flow: &mut RoutingState<'_>,
         account: Option<&Arc<Account>>,
         to: &Jid,
     ) -> Result<DeliveryOutcome, StanzaError> {
@@ -214,10 +223,10 @@ impl MessageDelivery {
     async fn store_undelivered(
         &self,
         router: &Arc<Router>,
-        flow: &mut Flow<'_>,
+        flow: &mut RoutingState<'_>,
         account: Option<Arc<Account>>,
     ) -> Result<(), StanzaError> {
-        let Some(feature) = self.features.ports().message_store.as_deref() else {
+        let Some(feature) = self.features.providers().message_store.as_deref() else {
             return Err(Condition::ServiceUnavailable.into());
         };
         let message = UndeliveredMessage {

@@ -13,7 +13,8 @@ use futures_util::future::BoxFuture;
 use protocol::{Jid, Stanza};
 
 use crate::{
-    Account, Context, Delivery, EnqueueError, Flow, JoinedRoom, Router, Session, SessionEntry, TransferredSession,
+    Account, Context, Delivery, EnqueueError, JoinedRoom, Router, RoutingState, Session, SessionEntry,
+    TransferredSession,
 };
 
 /// Session lifecycle and delivery callbacks. Synchronous methods may run while the router holds a lock, and must not
@@ -36,7 +37,7 @@ pub trait DeviceHooks: Any + Send + Sync {
     fn inspect_forwarded<'a>(&'a self, session: &'a Session, stanza: &'a Stanza) -> Option<BoxFuture<'a, ()>>;
 
     /// Called when a message was stored offline because no session accepted it.
-    fn stored_offline(&self, flow: &Flow<'_>, account: &Account);
+    fn stored_offline(&self, flow: &RoutingState<'_>, account: &Account);
 
     /// Called when a peer forwards a stored message for a session that has ended.
     fn recipient_gone(&self, router: &Arc<Router>, session: &Jid, message: &Stanza);
@@ -100,7 +101,7 @@ pub trait DeviceHooks: Any + Send + Sync {
     fn profile_reloaded(&self, router: &Arc<Router>, account: &Account);
 }
 
-/// Observes the delivery of one message. See [`Flow::observer`].
+/// Observes the delivery of one message. See [`RoutingState::observer`].
 pub trait DeliveryObserver: Send + Sync {
     /// Called with the full JID of each session, on any node, that receives the message or a carbon of it.
     fn reached(&mut self, session: &Jid);

@@ -8,7 +8,7 @@ use crate::{AbuseControl, Blocklist, DeviceHooks, Feature, Hibernation, Stage};
 pub struct Extensions {
     /// The features, in the order in which they are called.
     pub features: Vec<Arc<dyn Feature>>,
-    /// The pipeline stages. Stages at the same [`Point`](crate::Point) run in list order.
+    /// The pipeline stages. Stages at the same [`PipelinePoint`](crate::PipelinePoint) run in list order.
     pub stages: Vec<Stage>,
     /// Abuse prevention.
     pub abuse_control: Arc<dyn AbuseControl>,

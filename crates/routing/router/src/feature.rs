@@ -8,8 +8,8 @@ use protocol::{Condition, Element, Jid, Stanza, StanzaError, xep::Xep, xep::disc
 use storage::SessionData;
 
 use crate::{
-    Account, Context, Features, FilterResult, Flow, Phase, Ports, Profile, Request, Session, SessionEntry,
-    SharingChange, Side,
+    Account, Context, Features, FilterResult, Phase, Profile, Providers, Request, RoutingState, Session, SessionEntry,
+    SharedGroupChange, Side,
 };
 
 /// A protocol extension.
@@ -25,9 +25,9 @@ pub trait Feature: Any + Send + Sync {
         &[]
     }
 
-    /// Registers the feature for the [`Ports`] that it implements. A port is a task that the router delegates to
+    /// Registers the feature in [`Providers`]. A provider performs a task that the router delegates to
     /// exactly one feature, such as offline storage. Called once, when the router is created.
-    fn connect(self: Arc<Self>, _ports: &mut Ports) {}
+    fn connect(self: Arc<Self>, _ports: &mut Providers) {}
 
     /// Returns the IQ payloads that the feature handles. Service discovery advertises their namespaces.
     fn iq_payloads(&self) -> &'static [IqPayload] {
@@ -76,7 +76,7 @@ pub trait Feature: Any + Send + Sync {
     }
 
     /// Filters a stanza in one of the phases listed by [`Feature::filters`].
-    fn filter(&self, _side: Side, _phase: Phase, _flow: &mut Flow<'_>) -> FilterResult {
+    fn filter(&self, _side: Side, _phase: Phase, _flow: &mut RoutingState<'_>) -> FilterResult {
         FilterResult::Continue
     }
 
@@ -122,9 +122,9 @@ pub trait Feature: Any + Send + Sync {
 
     /// Handles a message that the same feature on a peer sent with [`Context::send_to_nodes`], for an account with
     /// local sessions. [`Context::send_to_account_nodes`] also calls this on the sending node.
-    async fn node_message(&self, _cx: &Context, _account: &Arc<Account>, _stanza: Stanza) {}
+    async fn on_peer_message(&self, _cx: &Context, _account: &Arc<Account>, _stanza: Stanza) {}
 
-    /// Called instead of [`Self::node_message`] if the account's last local session ended or moved while the message
+    /// Called instead of [`Self::on_peer_message`] if the account's last local session ended or moved while the message
     /// was in transit.
     async fn late_node_message(&self, _cx: &Context, _stanza: Stanza) {}
 
@@ -151,11 +151,11 @@ pub trait Feature: Any + Send + Sync {
     async fn settings_changed(&self, _cx: &Context) {}
 
     /// Called when shared groups change. Each node notifies its own sessions.
-    async fn sharing_changed(&self, _cx: &Context, _change: &SharingChange) {}
+    async fn sharing_changed(&self, _cx: &Context, _change: &SharedGroupChange) {}
 }
 
 /// Identifies a kind of IQ request by recipient, payload element name and namespace.
-pub type IqPayload = (To, &'static str, &'static str);
+pub type IqPayload = (IqTarget, &'static str, &'static str);
 
 /// The response to an IQ request: an optional result payload, or an error.
 pub type IqResult = Result<Option<Element>, StanzaError>;
@@ -181,7 +181,7 @@ pub struct Disco {
 
 /// Recipient of an IQ request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub enum To {
+pub enum IqTarget {
     /// A host, addressed by its domain.
     Host,
     /// An account, addressed by one of its own clients.

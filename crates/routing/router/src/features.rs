@@ -4,7 +4,9 @@ use std::{any::Any, sync::Arc};
 
 use protocol::Element;
 
-use crate::{Disco, Feature, FilterResult, Flow, IqResult, Phase, Ports, Request, Side, To, feature::IqPayload};
+use crate::{
+    Disco, Feature, FilterResult, IqResult, IqTarget, Phase, Providers, Request, RoutingState, Side, feature::IqPayload,
+};
 
 /// All installed features, in call order.
 pub struct Features {
@@ -12,23 +14,24 @@ pub struct Features {
     /// The filters for each side, sorted by phase.
     filters: [Vec<(Phase, Arc<dyn Feature>)>; 2],
     iq_handlers: Vec<(IqPayload, Arc<dyn Feature>)>,
-    ports: Ports,
+    providers: Providers,
 }
 
 impl Features {
-    /// Builds the registry, and lets each feature claim its *ports*: the tasks, such as offline storage, that the
+    /// Builds the registry, and lets each feature claim the tasks, such as offline storage, that the
     /// router delegates to exactly one feature.
     ///
     /// # Panics
     /// Panics if two features handle the same IQ payload.
     #[must_use]
     pub fn new(all: Vec<Arc<dyn Feature>>) -> Self {
-        let mut ports = Ports::default();
-        all.iter().for_each(|feature| Arc::clone(feature).connect(&mut ports));
+        let mut providers = Providers::default();
+        all.iter()
+            .for_each(|feature| Arc::clone(feature).connect(&mut providers));
         Self {
             filters: [Side::Sending, Side::Receiving].map(|side| filters(&all, side)),
             iq_handlers: iq_handlers(&all),
-            ports,
+            providers,
             all,
         }
     }
@@ -41,17 +44,17 @@ impl Features {
     /// Returns a host's disco#info features, sorted.
     #[must_use]
     pub fn host_features(&self) -> Vec<&'static str> {
-        self.advertised_features(&[To::Host], |disco| [disco.host, &[]])
+        self.advertised_features(&[IqTarget::Host], |disco| [disco.host, &[]])
     }
 
     /// Returns an account's disco#info features, sorted. Owner-only features are included if `is_own` is set.
     #[must_use]
     pub fn account_features(&self, is_own: bool) -> Vec<&'static str> {
         match is_own {
-            true => self.advertised_features(&[To::OwnAccount, To::AnyAccount], |disco| {
+            true => self.advertised_features(&[IqTarget::OwnAccount, IqTarget::AnyAccount], |disco| {
                 [disco.account, disco.own_account]
             }),
-            false => self.advertised_features(&[To::AnyAccount], |disco| [disco.account, &[]]),
+            false => self.advertised_features(&[IqTarget::AnyAccount], |disco| [disco.account, &[]]),
         }
     }
 
@@ -66,7 +69,7 @@ impl Features {
     /// Collects the IQ namespaces handled for the recipients in `to`, plus the disco features selected by `extra_features`.
     fn advertised_features(
         &self,
-        to: &[To],
+        to: &[IqTarget],
         extra_features: fn(&Disco) -> [&'static [&'static str]; 2],
     ) -> Vec<&'static str> {
         let mut namespaces: Vec<&str> = Vec::new();
@@ -112,7 +115,7 @@ impl Features {
     }
 
     /// Runs the filters for one side, stopping at the first that drops or rejects the stanza.
-    pub(crate) fn filter(&self, side: Side, flow: &mut Flow<'_>) -> FilterResult {
+    pub(crate) fn filter(&self, side: Side, flow: &mut RoutingState<'_>) -> FilterResult {
         for (phase, feature) in &self.filters[side as usize] {
             match feature.filter(side, *phase, flow) {
                 FilterResult::Continue => {}
@@ -123,16 +126,16 @@ impl Features {
     }
 
     /// Returns the feature that handles this IQ payload.
-    pub(crate) fn iq_handler(&self, to: To, name: &str, ns: &str) -> Option<&Arc<dyn Feature>> {
+    pub(crate) fn iq_handler(&self, to: IqTarget, name: &str, ns: &str) -> Option<&Arc<dyn Feature>> {
         let mut handlers = self.iq_handlers.iter();
         let found =
             handlers.find(|((recipient, own_name, own_ns), _)| *recipient == to && *own_name == name && *own_ns == ns);
         found.map(|(_, feature)| feature)
     }
 
-    /// Returns the features that implement each port.
-    pub fn ports(&self) -> &Ports {
-        &self.ports
+    /// Returns the provider of each delegated task.
+    pub fn providers(&self) -> &Providers {
+        &self.providers
     }
 
     /// Looks up a feature by type.

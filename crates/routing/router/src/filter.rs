@@ -1,12 +1,12 @@
 //! Filters let features modify or reject a stanza while it is being routed.
 //!
-//! Every stanza is filtered twice: when the sender's side accepts it ([`Side::Sending`]) and when the recipient's side
-//! does ([`Side::Receiving`]). On each side the phases run in this order:
+//! A stanza is filtered once for a local sender ([`Side::Sending`]) and once for a local recipient
+//! ([`Side::Receiving`]). On each side the phases run in this order:
 //!
 //! | phase | a filter may | example |
 //! |---|---|---|
 //! | [`Phase::Guard`] | reject the stanza | blocking |
-//! | [`Phase::Change`] | add and remove children | removing forged stanza IDs |
+//! | [`Phase::Modify`] | add and remove child elements | removing forged stanza IDs |
 //! | [`Phase::Observe`] | inspect the stanza | directed presence |
 //!
 //! Filters are synchronous so that they cannot delay a stanza.
@@ -38,7 +38,7 @@ pub enum Phase {
     /// Rejects stanzas.
     Guard,
     /// Adds and removes children.
-    Change,
+    Modify,
     /// Inspects the stanza in its final form.
     Observe,
 }

@@ -12,7 +12,7 @@ impl Router {
     pub async fn make_contacts(self: &Arc<Self>, new: (AccountId, &Jid), inviter: (AccountId, &Jid)) {
         let [new, inviter] = [new, inviter].map(|(id, jid)| self.accounts().get_or_insert(id, jid));
         let cx = self.context();
-        if let Some(subscriptions) = &self.features().ports().subscriptions {
+        if let Some(subscriptions) = &self.features().providers().subscriptions {
             subscriptions.account_invited(&cx, &new, &inviter).await;
         }
     }

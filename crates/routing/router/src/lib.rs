@@ -7,18 +7,25 @@
 //!
 //! The main modules, by area:
 //!
-//! - Assembly: `core_components`, `extensions`
-//! - Stanza pipeline: `slow_stanzas`, `sender_queues`, `route`, `stage`, `builtin`, `filter`
-//! - Delivery: `deliver` (messages), `carbons`, `iq`, `presence`, `undeliverable`
-//! - Stored messages: `message_rules`, `message_store`, `pending_acks`, `in_flight`, `available` (replay)
-//! - Sessions: `bind`, `access`, `session`, `session_end`, `directory`, `session_table`
-//! - Backpressure: `inbox`, `inbox_overflow`, `admission`
-//! - Accounts: `account`, `accounts` (cache), `sharing` (shared groups), `resync`, `removal`
-//! - Trust and content policy: `trust`, `correspondents`, `view`, `policy`, `publish_policy`, `solicited`
-//! - Extension points: `feature`, `ports`, `service`, `context`, `abuse`, `devices`, `hibernation`
-//! - Integrations: `message_events`, `on_behalf`
-//! - Cross-node delivery: `peers`
-//! - Diagnostics: `trace`, `session_stats`, `stanza_capture`
+//! - Construction: `core_components` (state built before the router), `extensions` (what other crates plug in)
+//! - Stanza pipeline: `route` (entry point), `stage` (ordered handlers), `builtin` (the router's own stages), `filter`
+//! - Ordering: `sender_queues` (per-sender order), `slow_stanzas` (background processing)
+//! - Delivery: `deliver` (messages), `carbons`, `iq`, `presence`, `undeliverable` (retries and bounces)
+//! - Stored messages: `message_rules` (what to store), `message_store`, `replay` (delivery from storage),
+//!   `in_flight` (duplicate prevention), `pending_acks` (acks withheld until commit)
+//! - Sessions: `bind`, `access` (revocation), `session`, `session_end`, `session_directory` (this node's sessions),
+//!   `session_table` (all nodes' sessions)
+//! - Backpressure: `inbox` (a session's queue to its client), `admission` (what may enter it), `inbox_overflow`
+//! - Accounts: `account`, `accounts` (cache), `resync` (reloading stale state), `shared_groups`, `account_deletion`
+//! - Trust: `trust` (sender classification), `correspondents` (non-roster JIDs that a user has messaged),
+//!   `solicited_traffic` (remote MAM results and PubSub events that a user requested)
+//! - Content policy: `policy` (administrator-defined rules and hooks), `publish_policy` (the same for PubSub),
+//!   `stanza_content` (content inspection for each [`ContentBarrier`], such as a filter rule or spam limit)
+//! - Extension points: `feature`, `service`, `context`, `providers` (tasks delegated to a single feature), and hooks
+//!   for anti-spam (`abuse`) and push (`devices`, `hibernation`)
+//! - Integrations: `message_events` (webhooks and feeds), `send_as` (sending on behalf of an account)
+//! - Clustering: `peers` (cross-node delivery and session handover)
+//! - Diagnostics: `trace` (delivery traces), `session_stats`, `stanza_capture`
 
 mod abuse;
 mod access;
@@ -104,16 +111,16 @@ pub use abuse::{AbuseControl, Blocklist};
 pub use access::AccessControl;
 pub use account::{Account, BlockedJids, Contacts, NewAccountLimits, Profile, RegisteredRooms, RosterPushLock};
 pub use accounts::Accounts;
-pub use admission::{Admission, removed_from_room};
+pub use admission::{Admission, room_removal_presence};
 pub use async_trait::async_trait;
 pub use bind::ConflictPolicy;
 pub use context::Context;
 pub use core_components::Core;
-pub use database_timeout::{unavailable, with_database_timeout};
+pub use database_timeout::{database_stanza_error, with_database_timeout};
 pub use delay::add_delay;
 pub use devices::{DeliveryObserver, DeviceHooks, DeviceState};
 pub use extensions::Extensions;
-pub use feature::{Disco, Feature, IqPayload, IqResult, To};
+pub use feature::{Disco, Feature, IqPayload, IqResult, IqTarget};
 pub use features::Features;
 pub use filter::{FilterResult, Phase, Side};
 pub use hibernation::{DisconnectedStream, HibernatedSession, HibernatedStream, Hibernation, HibernationEvent};
@@ -122,55 +129,57 @@ pub use inbox::{
     Delivery, EnqueueError, GUARANTEED_INBOX_BYTES, Inbox, InboxEntry, InboxEvent, InboxPermit, MAX_INBOX_BYTES,
     SHARED_INBOX_BYTES, slow_reader_error,
 };
-pub use iq::{UNGUESSABLE_RESOURCE, is_stranger_from_other_domain};
+pub use iq::{UNGUESSABLE_RESOURCE_FLAG, is_cross_domain_stranger};
 pub use message_events::{MessageEvents, extract_content, warrants_event};
 pub use message_rules::{
-    has_readable_content, is_archive_result, is_transient, should_archive, should_copy, should_store,
+    has_user_content, is_archive_result, is_transient, should_archive, should_carbon_copy, should_store,
 };
 pub use message_store::{MessageLog, read_stored, stored_bytes};
 pub use notification_rules::{is_history, needs_attention};
 pub use panics::catch_panic;
 pub use peers::{
-    ActivityGate, ClusterState, DetachResult, DetachedStream, FlushStatus, Forwarder, LockError, LogCursor,
-    MAX_SERVICE_MESSAGE, Membership, Peers, PublishError, Replay, SessionEntry, SessionSnapshot, Standalone, Streams,
-    TransferError, TransferredSession, Transfers, WorkGuard,
+    ClusterState, DetachResult, DetachedStream, FlushStatus, Forwarder, LockError, LogCursor, MAX_SERVICE_MESSAGE,
+    Membership, Peers, PublishError, Replay, SessionEntry, SessionSnapshot, SessionTransfers, Standalone,
+    StandaloneFence, Streams, TransferError, TransferredSession, WorkGuard,
 };
 pub use pending_acks::{AckGuard, PendingAcks};
 pub use pending_requests::RequestError;
 pub use policy::Policy;
 pub use protocol::xep::Xep;
 pub use providers::{
-    Alert, Archive, MessageStore, Multicast, MulticastCopies, Ports, PresenceHandler, Push, Subscriptions,
+    Alert, Archive, MessageStore, Multicast, MulticastCopies, PresenceHandler, Providers, Push, Subscriptions,
 };
 pub use recent_recipients::RecentRecipients;
 pub use recipients::RecipientProvisioner;
 pub use replay::{ReplayOutcome, Replayer};
 pub use resync::{Resync, ResyncHandler, StaleSet};
-pub use routing_state::{Flow, Request, UndeliveredMessage};
+pub use routing_state::{Request, RoutingState, UndeliveredMessage};
 pub use send_as::SentStanza;
 pub use sender_queues::SenderQueues;
 pub use service::{DomainTaken, Registration, ResponsePermit, Service, Services};
 pub use session::{ClientInfo, ClientTls, JoinState, JoinedRoom, Session};
-pub use session_directory::{Directory, Sessions};
+pub use session_directory::{SessionDirectory, Sessions};
 pub use session_stats::{AckMode, SessionStats, Traffic};
 pub use session_table::SessionTable;
-pub use settings::{DOMAINS, IqSenders, Settings, TrustSettings};
+pub use settings::{DOMAIN_LIST_VALIDATOR, IqSenders, Settings, TrustSettings};
 pub use shared_groups::{
-    AffectedContacts, MAX_SHARED_CONTACTS, SharedRoster, SharedSubscription, Sharing, SharingChange, SharingIndex,
+    AffectedContacts, MAX_SHARED_CONTACTS, SharedGroupChange, SharedGroupIndex, SharedGroupState, SharedRoster,
+    SharedSubscription,
 };
 pub use solicited_traffic::is_solicited;
-pub use stage::{Point, Stage, Verdict};
+pub use stage::{PipelinePoint, Stage, Verdict};
 pub use stanza_capture::{
     CaptureBatch, CapturedStanza, Direction, MAX_CAPTURED_BYTES, MAX_CAPTURED_STANZAS, StanzaCapture,
 };
 pub use stanza_content::{Content, ContentBarrier, StanzaView, replace_body, rewrite_texts, without_error_content};
 pub use trace::{
-    FoundMessage, FoundStep, GapCause, Step, Trace, TraceGap, TraceQuery, TraceSearch, TraceSearchResult,
-    TraceSettings, Tracer,
+    GapCause, Step, Trace, TraceGap, TraceQuery, TraceSearch, TraceSearchResult, TraceSettings, TracedMessage,
+    TracedStep, Tracer,
 };
 pub use trust::{Sender, Trust, TrustPolicy, inviters};
 pub use undeliverable::{
-    ROOM_RETRY_TIME, drop_stale_removal, expects_response, in_doubt, is_in_doubt, is_over_quota, over_quota,
+    ROOM_RETRY_TIME, delivery_unknown_error, drop_stale_removal, expects_response, is_delivery_unknown, is_over_quota,
+    over_quota_error,
 };
 
 /// Frame encoding, for extensions that send or store their own values.
@@ -184,7 +193,7 @@ pub mod frame {
 pub const LIMITS: &[&base::limits::Limit] = &[
     &sender_queues::HOOK_BACKLOG_LIMIT,
     &publish_policy::HOOK_QUEUE_LIMIT,
-    &admission::INBOX,
+    &admission::INBOX_LIMIT,
     &correspondents::CORRESPONDENT_LIMIT,
     &correspondents::WRITE_QUEUE_LIMIT,
     &trace::HOURLY_QUOTA_LIMIT,
@@ -206,7 +215,7 @@ pub struct Router {
     storage: Storage,
     hosts: Arc<Hosts>,
     accounts: Arc<Accounts>,
-    directory: Arc<Directory>,
+    directory: Arc<SessionDirectory>,
     services: Arc<Services>,
     session_table: Arc<SessionTable>,
     trust_policy: Arc<TrustPolicy>,
@@ -220,7 +229,7 @@ pub struct Router {
     correspondents: Arc<CorrespondentLog>,
     replayer: Arc<Replayer>,
     delivery: Arc<MessageDelivery>,
-    transfers: Arc<Transfers>,
+    transfers: Arc<SessionTransfers>,
     inbound: Arc<Inbound>,
     request_tracker: Arc<RequestTracker>,
     membership: Arc<Membership>,
@@ -232,7 +241,7 @@ pub struct Router {
     hibernation: Arc<dyn Hibernation>,
     settings: Settings,
     cluster_state: Arc<ClusterState>,
-    sharing: Arc<Sharing>,
+    sharing: Arc<SharedGroupState>,
     resync: Arc<Resync>,
     blocklist: Arc<dyn Blocklist>,
     abuse_control: Arc<dyn AbuseControl>,
@@ -264,7 +273,12 @@ impl Router {
             &carbons,
             &replayer,
         ));
-        let transfers = Arc::new(Transfers::new(&core, &replayer, &features, &extensions.device_hooks));
+        let transfers = Arc::new(SessionTransfers::new(
+            &core,
+            &replayer,
+            &features,
+            &extensions.device_hooks,
+        ));
         let inbound = Arc::new(Inbound::new(
             &core,
             &admission,
@@ -339,7 +353,7 @@ impl Router {
 
     /// Returns the directory of this node's live sessions.
     #[must_use]
-    pub fn directory(&self) -> &Directory {
+    pub fn directory(&self) -> &SessionDirectory {
         &self.directory
     }
 
@@ -355,7 +369,7 @@ impl Router {
         &self.features
     }
 
-    /// Returns the component that forwards stanzas to peers and tracks the stored messages in flight to them.
+    /// Returns the subsystem that forwards stanzas to peers and tracks the stored messages in flight to them.
     #[must_use]
     pub fn forwarder(&self) -> &Forwarder {
         &self.forwarder
@@ -369,17 +383,17 @@ impl Router {
 
     /// Returns the shared group state.
     #[must_use]
-    pub fn sharing(&self) -> &Sharing {
+    pub fn sharing(&self) -> &SharedGroupState {
         &self.sharing
     }
 
-    /// Returns the component that searches delivery traces across all nodes.
+    /// Returns the subsystem that searches delivery traces across all nodes.
     #[must_use]
     pub fn trace_search(&self) -> &TraceSearch {
         &self.trace_search
     }
 
-    /// Returns the component that records and stores delivery traces.
+    /// Returns the subsystem that records and stores delivery traces.
     #[must_use]
     pub fn tracer(&self) -> &Tracer {
         &self.tracer
@@ -391,13 +405,13 @@ impl Router {
         &self.trust_policy
     }
 
-    /// Returns the component that validates logins and closes revoked sessions.
+    /// Returns the subsystem that validates logins and closes revoked sessions.
     #[must_use]
     pub fn access(&self) -> &AccessControl {
         &self.access
     }
 
-    /// Returns the admission control for session inboxes.
+    /// Returns the admission controller for session inboxes.
     #[must_use]
     pub fn admission(&self) -> &Admission {
         &self.admission
@@ -415,20 +429,20 @@ impl Router {
         &self.message_log
     }
 
-    /// Returns the component that replays stored messages to sessions.
+    /// Returns the subsystem that replays stored messages to sessions.
     #[must_use]
     pub fn replayer(&self) -> &Replayer {
         &self.replayer
     }
 
-    /// Returns the component that moves sessions between nodes.
+    /// Returns the subsystem that moves sessions between nodes.
     #[must_use]
-    pub fn transfers(&self) -> &Transfers {
+    pub fn transfers(&self) -> &SessionTransfers {
         &self.transfers
     }
 
-    /// Returns the component that handles changes to this node's cluster membership. It closes the local sessions if
-    /// the node is cut off from its cluster, and announces them to peers when the node joins one.
+    /// Returns the subsystem that handles changes to this node's cluster membership. It closes the local sessions if
+    /// the node is partitioned from its cluster, and announces them to peers when the node joins one.
     #[must_use]
     pub fn membership(&self) -> &Membership {
         &self.membership
@@ -440,7 +454,8 @@ impl Router {
         self.context_for(None)
     }
 
-    /// Like [`Self::context`], but attributes the stanzas sent through the handle to an [initiator](Flow::initiator).
+    /// Like [`Self::context`], but attributes the stanzas sent through the handle to an
+    /// [initiator](RoutingState::initiator).
     pub fn context_for(self: &Arc<Self>, initiator: Option<Jid>) -> Context {
         let router = self.clone();
         Context { router, initiator }

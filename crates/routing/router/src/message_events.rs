@@ -10,8 +10,8 @@ use storage::{
 };
 
 use crate::{
-    Context, Core, Flow, Hosts, InboxEntry, Services, Session, SessionTable,
-    message_rules::{is_invitation, is_readable},
+    Context, Core, Hosts, InboxEntry, RoutingState, Services, Session, SessionTable,
+    message_rules::{is_invitation, is_user_content},
     message_store,
 };
 
@@ -21,7 +21,7 @@ use crate::{
 #[must_use]
 pub fn warrants_event(message: &Stanza) -> bool {
     let is_content = |child: &Child| {
-        is_readable(child)
+        is_user_content(child)
             || child.is("subject", ns::CLIENT)
             || matches!(child.ns(), ns::REACTIONS | ns::OUT_OF_BAND | ns::XHTML_IM)
             || is_retraction(child)
@@ -81,7 +81,7 @@ impl MessageEvents {
     }
 
     /// Returns whether a message to a local account needs a `message.sent` event. Rooms emit their own events.
-    pub(crate) fn needs_sent_event(&self, flow: &Flow<'_>) -> bool {
+    pub(crate) fn needs_sent_event(&self, flow: &RoutingState<'_>) -> bool {
         self.storage.events().has_subscribers(EventType::MessageSent)
             && flow.sender_session.is_none_or(|sender| !sender.account.is_self_test)
             && !flow.is_rerouted
@@ -133,7 +133,7 @@ impl MessageEvents {
     ///
     /// # Errors
     /// Fails if the message log cannot queue the event.
-    pub(crate) fn publish_unstored(&self, flow: &Flow<'_>, event: Option<NewEvent>) -> Result<(), StanzaError> {
+    pub(crate) fn publish_unstored(&self, flow: &RoutingState<'_>, event: Option<NewEvent>) -> Result<(), StanzaError> {
         let Some(event) = event else { return Ok(()) };
         let on_commit = message_store::settle_on_commit(flow.ack_guard());
         let queued = self.storage.log().publish_with_callback(event, on_commit);

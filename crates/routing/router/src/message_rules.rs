@@ -26,11 +26,11 @@ pub fn should_store(stanza: &Stanza) -> bool {
     let Kind::Message(MessageType::Normal | MessageType::Chat) = stanza.kind else {
         return false;
     };
-    if Hint::NoStore.is_in(stanza) || is_carbon_or_result(stanza) {
+    if Hint::NoStore.is_in(stanza) || is_carbon_or_query_result(stanza) {
         return false;
     }
     stanza.children.iter().any(|child| match child.ns() {
-        ns::CLIENT => !matches!(child.name(), "thread" | "subject" | "error") || is_subject(child),
+        ns::CLIENT => !matches!(child.name(), "thread" | "subject" | "error") || is_nonempty_subject(child),
         ns::HINTS => child.name() == "store",
         ns::CHAT_STATES | ns::STANZA_IDS => false,
         _ => true,
@@ -41,17 +41,17 @@ pub fn should_store(stanza: &Stanza) -> bool {
 /// (XEP-0313 §6.1.1). Other stored messages are only kept until delivery.
 #[must_use]
 pub fn should_archive(stanza: &Stanza) -> bool {
-    should_store(stanza) && !Hint::NoPermanentStore.is_in(stanza) && stanza.children.iter().any(is_conversation)
+    should_store(stanza) && !Hint::NoPermanentStore.is_in(stanza) && stanza.children.iter().any(is_conversation_content)
 }
 
 /// Returns whether a message is eligible for carbons (XEP-0280 §6.1). Errors follow a separate rule in `carbons`.
-pub fn should_copy(stanza: &Stanza, direction: Carbon) -> bool {
+pub fn should_carbon_copy(stanza: &Stanza, direction: Carbon) -> bool {
     let is_chat = match stanza.kind {
         Kind::Message(MessageType::Chat) => true,
         Kind::Message(MessageType::Normal) => false,
         _ => return false,
     };
-    if carbons::is_private(stanza) || is_carbon_or_result(stanza) {
+    if carbons::is_private(stanza) || is_carbon_or_query_result(stanza) {
         return false;
     }
     if direction == Carbon::Received && is_from_occupant(stanza) {
@@ -60,11 +60,12 @@ pub fn should_copy(stanza: &Stanza, direction: Carbon) -> bool {
     is_chat || stanza.children.iter().any(is_chat_payload)
 }
 
-/// Returns whether a message only conveys momentary state, such as typing, or is a carbon of such a message.
+/// Returns whether a message only conveys ephemeral state, such as typing, or is a carbon of such a message.
 #[must_use]
 pub fn is_transient(stanza: &Stanza) -> bool {
-    let is_state =
-        |stanza: &Stanza| !is_carbon_or_result(stanza) && !should_store(stanza) && !stanza.has("body", ns::CLIENT);
+    let is_state = |stanza: &Stanza| {
+        !is_carbon_or_query_result(stanza) && !should_store(stanza) && !stanza.has("body", ns::CLIENT)
+    };
     // Ignore the metadata that rooms and their servers add to every message.
     let is_metadata = |child: &Child| {
         [ns::CHAT_STATES, ns::HINTS, ns::STANZA_IDS, ns::OCCUPANT_ID, ns::DELAY].contains(&child.ns())
@@ -82,12 +83,12 @@ pub fn is_transient(stanza: &Stanza) -> bool {
 /// Returns whether a message has content intended for a human: text, an invitation or a call (XEP-0353). Typing
 /// notifications, receipts and the like do not count.
 #[must_use]
-pub fn has_readable_content(message: &Stanza) -> bool {
-    message.children.iter().any(is_readable)
+pub fn has_user_content(message: &Stanza) -> bool {
+    message.children.iter().any(is_user_content)
 }
 
-/// Returns whether an element is [readable content](has_readable_content).
-pub(crate) fn is_readable(child: &Child) -> bool {
+/// Returns whether an element is [readable content](has_user_content).
+pub(crate) fn is_user_content(child: &Child) -> bool {
     match child.name() {
         "body" => child.is_in(ns::CLIENT),
         "propose" => child.ns().starts_with(ns::JINGLE_MESSAGE_PREFIX),
@@ -101,7 +102,7 @@ pub(crate) fn is_readable(child: &Child) -> bool {
 }
 
 /// Returns whether a message is a carbon, or the result of querying an archive or the offline queue (XEP-0013 §2.4).
-pub(crate) fn is_carbon_or_result(stanza: &Stanza) -> bool {
+pub(crate) fn is_carbon_or_query_result(stanza: &Stanza) -> bool {
     carbons::is_carbon(stanza) || is_archive_result(stanza) || stanza.has("offline", ns::OFFLINE)
 }
 
@@ -113,9 +114,9 @@ pub fn is_archive_result(stanza: &Stanza) -> bool {
 
 /// Returns whether this is a private message from a room occupant, which the room already sends to every joined client.
 fn is_from_occupant(stanza: &Stanza) -> bool {
-    let is_full = stanza.from.as_ref().is_some_and(|from| !from.is_bare());
+    let is_full_jid = stanza.from.as_ref().is_some_and(|from| !from.is_bare());
     let mut children = stanza.children.iter();
-    is_full && children.any(|child| child.is("x", ns::MUC_USER) && !is_invitation(child))
+    is_full_jid && children.any(|child| child.is("x", ns::MUC_USER) && !is_invitation(child))
 }
 
 /// Returns whether the element is a mediated room invitation (XEP-0045 §7.8.2).
@@ -124,9 +125,9 @@ pub(crate) fn is_invitation(child: &Child) -> bool {
 }
 
 /// Returns whether the element is content that clients display in conversation history.
-fn is_conversation(child: &Child) -> bool {
+fn is_conversation_content(child: &Child) -> bool {
     match child.ns() {
-        ns::CLIENT => child.name() == "body" || is_subject(child),
+        ns::CLIENT => child.name() == "body" || is_nonempty_subject(child),
         ns::HINTS => child.name() == "store",
         ns::RECEIPTS => child.name() == "received",
         ns::MARKERS => child.name() != "markable",
@@ -137,13 +138,13 @@ fn is_conversation(child: &Child) -> bool {
 }
 
 /// Returns whether the element is a non-empty subject.
-fn is_subject(child: &Child) -> bool {
+fn is_nonempty_subject(child: &Child) -> bool {
     child.name() == "subject" && !child.text().is_empty()
 }
 
 /// Returns whether the element is a payload typically used in instant messaging.
 fn is_chat_payload(child: &Child) -> bool {
-    matches!(child.ns(), ns::CHAT_STATES | ns::RECEIPTS | ns::MARKERS) || is_conversation(child)
+    matches!(child.ns(), ns::CHAT_STATES | ns::RECEIPTS | ns::MARKERS) || is_conversation_content(child)
 }
 
 #[cfg(test)]
@@ -254,8 +255,8 @@ mod tests {
             let found: String = [
                 ('w', should_store(&stanza)),
                 ('a', should_archive(&stanza)),
-                ('s', should_copy(&stanza, Carbon::Sent)),
-                ('r', should_copy(&stanza, Carbon::Received)),
+                ('s', should_carbon_copy(&stanza, Carbon::Sent)),
+                ('r', should_carbon_copy(&stanza, Carbon::Received)),
             ]
             .into_iter()
             .filter_map(|(flag, applies)| applies.then_some(flag))

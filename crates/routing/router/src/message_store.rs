@@ -11,8 +11,8 @@ use smallvec::SmallVec;
 use storage::{LogDirection, LogId, NewEvent, ServerClock, Storage, StorageError, StoredMessage};
 
 use crate::{
-    Account, AckGuard, ClusterState, Core, Delivery, Features, FilterResult, Flow, Router, Session, TrustPolicy,
-    delay::add_delay, message_rules::should_store, unavailable,
+    Account, AckGuard, ClusterState, Core, Delivery, Features, FilterResult, Router, RoutingState, Session,
+    TrustPolicy, database_stanza_error, delay::add_delay, message_rules::should_store,
 };
 
 /// Writes messages to the log, which holds both offline messages and archives.
@@ -89,7 +89,7 @@ impl MessageLog {
     }
 
     /// Applies backpressure to the sender's stream while the write queue is backlogged.
-    pub fn throttle_sender(&self, flow: &Flow<'_>) {
+    pub fn throttle_sender(&self, flow: &RoutingState<'_>) {
         if let Some(sender) = flow.sender_session {
             sender.throttle(self.storage.log().backpressure_delay(flow.stanza.size()));
         }
@@ -118,12 +118,12 @@ impl MessageLog {
         if account.is_anonymous {
             return false;
         }
-        let archive = self.features.ports().archive.as_deref();
+        let archive = self.features.providers().archive.as_deref();
         archive.is_some_and(|feature| feature.should_archive(account, stanza, direction))
     }
 
     fn notify_archived(&self, router: &Arc<Router>, account: &Account, stanza: &Stanza, row: LogId, is_stranger: bool) {
-        if let Some(feature) = self.features.ports().archive.as_deref() {
+        if let Some(feature) = self.features.providers().archive.as_deref() {
             feature.message_archived(&router.context(), account, stanza, row, is_stranger);
         }
     }
@@ -138,7 +138,7 @@ impl MessageLog {
         if delivery.log_id.is_some() || account.is_anonymous || !should_store(&delivery.stanza) {
             return;
         }
-        if let Some(feature) = self.features.ports().message_store.as_deref() {
+        if let Some(feature) = self.features.providers().message_store.as_deref() {
             let allowed = feature
                 .check_quota(&router.context(), account, &delivery.stanza, None)
                 .await;
@@ -194,7 +194,7 @@ pub(crate) fn settle_on_commit(ack_guard: Option<AckGuard>) -> impl FnOnce(Resul
 pub(crate) fn queue_error(error: &StorageError) -> StanzaError {
     match error {
         StorageError::Full | StorageError::Closed => queue_full(),
-        error => unavailable("storing a message", error),
+        error => database_stanza_error("storing a message", error),
     }
 }
 
@@ -203,7 +203,7 @@ pub(crate) fn queue_error(error: &StorageError) -> StanzaError {
 /// Messages that are neither displayed nor archived, such as OMEMO key exchanges, get no ID. Clients query the archive
 /// starting from the last ID they saw, which fails if that ID is not in the archive (XEP-0313 §4.3.2).
 pub(crate) fn add_stanza_id(account: &Account, stanza: &mut Stanza, id: LogId) {
-    if !crate::has_readable_content(stanza) && !crate::should_archive(stanza) && should_store(stanza) {
+    if !crate::has_user_content(stanza) && !crate::should_archive(stanza) && should_store(stanza) {
         return;
     }
     let id = StanzaId {

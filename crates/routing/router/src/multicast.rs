@@ -4,15 +4,15 @@ use std::sync::Arc;
 
 use protocol::{Kind, Stanza};
 
-use crate::{Flow, Router, Verdict};
+use crate::{Router, RoutingState, Verdict};
 
 /// Replaces a multicast stanza with one copy per recipient. If the expansion is rejected, no copies are sent.
-pub fn expand_multicast<'a>(router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
+pub fn expand_multicast<'a>(router: &'a Arc<Router>, flow: &'a mut RoutingState<'_>) -> Verdict<'a> {
     if !is_for_server(router, &flow.stanza) {
         return Verdict::Continue;
     }
     let cx = router.context();
-    let multicast = router.features().ports().multicast.as_deref();
+    let multicast = router.features().providers().multicast.as_deref();
     let Some(stanzas) = multicast.and_then(|multicast| multicast.expand(&cx, flow)) else {
         return Verdict::Continue;
     };
@@ -33,8 +33,8 @@ fn is_for_server(router: &Router, stanza: &Stanza) -> bool {
 }
 
 /// Sends one copy, subject to the same filters, rate limit costs and errors as a stanza sent directly.
-async fn send_one(router: &Arc<Router>, copy: Stanza, original: &Flow<'_>) {
-    let mut flow = Flow::new(copy, original.sender_session);
+async fn send_one(router: &Arc<Router>, copy: Stanza, original: &RoutingState<'_>) {
+    let mut flow = RoutingState::new(copy, original.sender_session);
     flow.seq = original.seq;
     flow.initiator.clone_from(&original.initiator);
     flow.is_multicast_copy = true;

@@ -6,7 +6,7 @@ use protocol::{
     xep::{data_forms::Form, retraction},
 };
 
-use crate::message_rules::{is_carbon_or_result, is_invitation, is_readable};
+use crate::message_rules::{is_carbon_or_query_result, is_invitation, is_user_content};
 
 /// XEP-0166: calls and file transfers.
 const JINGLE: &str = "urn:xmpp:jingle:1";
@@ -26,7 +26,7 @@ pub fn needs_attention(stanza: &Stanza) -> bool {
     match stanza.kind {
         Kind::Message(MessageType::Groupchat) if is_moderation(stanza) => false,
         Kind::Message(MessageType::Normal | MessageType::Chat | MessageType::Groupchat) => {
-            !is_carbon_or_result(stanza) && stanza.children.iter().any(|child| is_user_visible(stanza, child))
+            !is_carbon_or_query_result(stanza) && stanza.children.iter().any(|child| is_user_visible(stanza, child))
         }
         Kind::Presence(PresenceType::Subscribe) => true,
         Kind::Iq(IqType::Set) => stanza.children.iter().any(is_offer),
@@ -49,7 +49,7 @@ fn is_user_visible(message: &Stanza, child: &Child) -> bool {
             Form::parse(&child.to_element()).is_some_and(|form| form.get("FORM_TYPE") == Some(VOICE_REQUEST))
         }
         _ => {
-            is_readable(child)
+            is_user_content(child)
                 || is_invitation(child)
                 || FILE_OFFER_ELEMENTS.iter().any(|(name, ns)| child.is(name, ns))
         }

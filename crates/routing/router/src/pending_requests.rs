@@ -117,7 +117,7 @@ impl RequestTracker {
         }
     }
 
-    /// Like [`Router::request`], but attributes the request to an [initiator](crate::Flow::initiator).
+    /// Like [`Router::request`], but attributes the request to an [initiator](crate::RoutingState::initiator).
     pub(crate) async fn request_for(
         &self,
         router: &Arc<Router>,

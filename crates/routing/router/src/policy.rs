@@ -7,7 +7,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use protocol::{Jid, Kind, MessageType, PresenceType, Stanza, StanzaError};
 
-use crate::{Content, Context, Flow, Router, Session, StanzaView, Verdict, without_error_content};
+use crate::{Content, Context, Router, RoutingState, Session, StanzaView, Verdict, without_error_content};
 
 /// Evaluates rules and hooks. An error means that the action is rejected, and is returned to the sender.
 #[async_trait]
@@ -51,7 +51,7 @@ pub trait Policy: Send + Sync {
 
 impl Router {
     pub(crate) fn policy(&self) -> Option<&dyn Policy> {
-        self.features().ports().policy.as_deref()
+        self.features().providers().policy.as_deref()
     }
 
     /// Returns whether an incoming stanza may have to wait for a hook.
@@ -62,7 +62,7 @@ impl Router {
 }
 
 /// Applies the administrators' rules and hooks.
-pub fn apply_policy<'a>(router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
+pub fn apply_policy<'a>(router: &'a Arc<Router>, flow: &'a mut RoutingState<'_>) -> Verdict<'a> {
     let Some(policy) = router.policy() else {
         return Verdict::Continue;
     };
@@ -89,7 +89,7 @@ pub fn apply_policy<'a>(router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verd
 }
 
 /// Like [`apply_policy`], but skips stanzas that the blocklist is going to reject.
-pub fn apply_policy_unless_blocked<'a>(router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
+pub fn apply_policy_unless_blocked<'a>(router: &'a Arc<Router>, flow: &'a mut RoutingState<'_>) -> Verdict<'a> {
     if router.blocklist().rejects_stanza(&flow.stanza) {
         return Verdict::Continue;
     }
@@ -99,7 +99,7 @@ pub fn apply_policy_unless_blocked<'a>(router: &'a Arc<Router>, flow: &'a mut Fl
 async fn consult_hooks(
     router: &Arc<Router>,
     policy: &dyn Policy,
-    flow: &mut Flow<'_>,
+    flow: &mut RoutingState<'_>,
 ) -> Result<Option<Stanza>, StanzaError> {
     let service = flow
         .stanza
@@ -117,7 +117,11 @@ async fn consult_hooks(
 }
 
 /// Returns whether the stanza proceeds, converting rejections that must not bounce into silent drops.
-fn resolve_outcome(router: &Router, flow: &Flow<'_>, outcome: Result<(), StanzaError>) -> Result<bool, StanzaError> {
+fn resolve_outcome(
+    router: &Router,
+    flow: &RoutingState<'_>,
+    outcome: Result<(), StanzaError>,
+) -> Result<bool, StanzaError> {
     match outcome {
         Err(error) if is_rejected_silently(router, flow) => {
             router.tracer.trace_rejection(&flow.stanza, &error);
@@ -130,7 +134,7 @@ fn resolve_outcome(router: &Router, flow: &Flow<'_>, outcome: Result<(), StanzaE
 /// Returns whether to drop a rejected stanza instead of bouncing it. Some bounces do harm: a client would display an
 /// error for every typing notification, a remote room would remove the occupant, and a PubSub service would cancel the
 /// subscription.
-fn is_rejected_silently(router: &Router, flow: &Flow<'_>) -> bool {
+fn is_rejected_silently(router: &Router, flow: &RoutingState<'_>) -> bool {
     let is_for_room = || {
         flow.stanza
             .to

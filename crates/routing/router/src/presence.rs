@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use protocol::{Jid, Kind, PresenceType, StanzaError};
 
-use crate::{Flow, Point, Router};
+use crate::{PipelinePoint, Router, RoutingState};
 
 /// Routes presence to its recipient's sessions, or to the feature that handles its type.
-pub(crate) async fn route_inbound(router: &Arc<Router>, flow: &mut Flow<'_>) -> Result<(), StanzaError> {
+pub(crate) async fn route_inbound(router: &Arc<Router>, flow: &mut RoutingState<'_>) -> Result<(), StanzaError> {
     let (Some(to), Kind::Presence(kind)) = (flow.stanza.to.clone(), flow.stanza.kind) else {
         return Ok(());
     };
@@ -22,7 +22,7 @@ pub(crate) async fn route_inbound(router: &Arc<Router>, flow: &mut Flow<'_>) -> 
 
 /// Delivers available, unavailable or error presence to one session, or to all available sessions (RFC 6121 §8.5.2.1.2,
 /// §8.5.3.1, §8.5.3.2.2). Offline accounts are never looked up.
-async fn deliver_to_sessions(router: &Arc<Router>, flow: &mut Flow<'_>, to: &Jid) -> Result<(), StanzaError> {
+async fn deliver_to_sessions(router: &Arc<Router>, flow: &mut RoutingState<'_>, to: &Jid) -> Result<(), StanzaError> {
     if !flow.local_only {
         // Each node runs the receiving filters for its own sessions.
         for node in nodes_for(router, to) {
@@ -39,7 +39,7 @@ async fn deliver_to_sessions(router: &Arc<Router>, flow: &mut Flow<'_>, to: &Jid
     if !router.run_recipient_stages(flow, &account).await? {
         return Ok(());
     }
-    if !router.run_stages(Point::Presence, flow).await? {
+    if !router.run_stages(PipelinePoint::Presence, flow).await? {
         return Ok(());
     }
 
@@ -83,7 +83,7 @@ fn nodes_for(router: &Router, to: &Jid) -> Vec<u64> {
 /// Passes a subscription stanza or a probe to its feature, whether or not the account has a session.
 async fn handle_for_account(
     router: &Arc<Router>,
-    flow: &mut Flow<'_>,
+    flow: &mut RoutingState<'_>,
     to: &Jid,
     kind: PresenceType,
 ) -> Result<(), StanzaError> {
@@ -92,7 +92,7 @@ async fn handle_for_account(
         Some(session) => Some(session.account.clone()),
         None => router.accounts.find_recipient(flow, to).await?,
     };
-    if account.is_none() && !router.run_stages(Point::ToAccount, flow).await? {
+    if account.is_none() && !router.run_stages(PipelinePoint::ToAccount, flow).await? {
         return Ok(());
     }
     if let Some(account) = &account
@@ -100,10 +100,10 @@ async fn handle_for_account(
     {
         return Ok(());
     }
-    if !router.run_stages(Point::Subscription, flow).await? {
+    if !router.run_stages(PipelinePoint::Subscription, flow).await? {
         return Ok(());
     }
-    match router.features().ports().presence_handler(kind) {
+    match router.features().providers().presence_handler(kind) {
         Some(feature) => {
             let cx = router.context();
             feature

@@ -4,14 +4,14 @@ use std::collections::HashSet;
 
 use protocol::Jid;
 
-use crate::{Account, Contacts, Context, Profile, SharingIndex};
+use crate::{Account, Contacts, Context, Profile, SharedGroupIndex};
 
 impl Context {
     /// Returns the JIDs that see this account's presence through a subscription or a shared group, excluding blocked
     /// ones.
     #[must_use]
     pub fn watchers(&self, account: &Account) -> HashSet<Jid> {
-        let by_shared_groups = |index: &SharingIndex| self.shared_watchers(index, &account.jid);
+        let by_shared_groups = |index: &SharedGroupIndex| self.shared_watchers(index, &account.jid);
         self.audience(
             account,
             account.loaded_profile(),
@@ -24,7 +24,7 @@ impl Context {
     /// ones.
     #[must_use]
     pub fn watched_jids(&self, account: &Account) -> HashSet<Jid> {
-        let by_shared_groups = |index: &SharingIndex| self.shared_contacts(index, &account.jid);
+        let by_shared_groups = |index: &SharedGroupIndex| self.shared_contacts(index, &account.jid);
         self.audience(
             account,
             account.loaded_profile(),
@@ -38,7 +38,7 @@ impl Context {
         account: &Account,
         profile: Option<&Profile>,
         is_included: impl Fn(&Contacts, &str) -> bool,
-        by_shared_groups: impl Fn(&SharingIndex) -> Vec<Jid>,
+        by_shared_groups: impl Fn(&SharedGroupIndex) -> Vec<Jid>,
     ) -> HashSet<Jid> {
         let Some(profile) = profile else {
             return HashSet::new();
@@ -58,7 +58,7 @@ impl Context {
     /// Like [`Self::watchers`], but based on an earlier `profile` of the account.
     #[must_use]
     pub fn watchers_for_profile(&self, account: &Account, profile: &Profile) -> HashSet<Jid> {
-        let by_shared_groups = |index: &SharingIndex| self.shared_watchers(index, &account.jid);
+        let by_shared_groups = |index: &SharedGroupIndex| self.shared_watchers(index, &account.jid);
         self.audience(
             account,
             Some(profile),

@@ -1,5 +1,5 @@
-//! *Ports* (as in "ports and adapters") are responsibilities that the router delegates to exactly one feature. A
-//! feature claims a port in [`Feature::connect`](crate::Feature::connect).
+//! The router delegates some tasks, such as offline storage, to exactly one feature: the task's *provider*. A feature
+//! registers as a provider in [`Feature::connect`](crate::Feature::connect).
 //!
 //! A *row* is a message stored in the message log, the database table that holds offline queues and archives. A
 //! *stranger* is a sender who is neither trusted nor a contact of the recipient.
@@ -10,11 +10,11 @@ use async_trait::async_trait;
 use protocol::{Jid, PresenceType, Stanza, StanzaError};
 use storage::{HostId, LogDirection, LogId, PushRegistration};
 
-use crate::{Account, Context, FilterResult, Flow, Policy, ReplayOutcome, Session, Trust, UndeliveredMessage};
+use crate::{Account, Context, FilterResult, Policy, ReplayOutcome, RoutingState, Session, Trust, UndeliveredMessage};
 
-/// The features that implement each port. If several claim the same port, the last one wins.
+/// The provider of each delegated task. If several features claim the same task, the last one wins.
 #[derive(Default)]
-pub struct Ports {
+pub struct Providers {
     /// Offline storage. Without it, messages that no session accepts are bounced.
     pub message_store: Option<Arc<dyn MessageStore>>,
     /// Account archives (MAM).
@@ -31,7 +31,7 @@ pub struct Ports {
     pub policy: Option<Arc<dyn Policy>>,
 }
 
-impl Ports {
+impl Providers {
     /// Returns the handler for a presence type. Errors have none, and go straight to their recipient.
     pub fn presence_handler(&self, kind: PresenceType) -> Option<&dyn PresenceHandler> {
         match kind {
@@ -110,7 +110,7 @@ pub trait Subscriptions: PresenceHandler {
 /// Expands stanzas that are sent to a host with a list of recipients (XEP-0033).
 pub trait Multicast: Send + Sync {
     /// Creates a copy of the message or presence for each listed recipient. Returns `None` if it lists no recipients.
-    fn expand(&self, cx: &Context, flow: &Flow<'_>) -> Option<Result<MulticastCopies, StanzaError>>;
+    fn expand(&self, cx: &Context, flow: &RoutingState<'_>) -> Option<Result<MulticastCopies, StanzaError>>;
 }
 
 /// The per-recipient copies of a multicast stanza.

@@ -12,7 +12,7 @@ use base::limits::{Bound, Budget, Limit, Permit, Unit};
 use parking_lot::Mutex;
 use protocol::{Jid, Stanza};
 
-use crate::{Content, Context, Flow, StanzaView, catch_panic};
+use crate::{Content, Context, RoutingState, StanzaView, catch_panic};
 
 const MAX_BYTES: usize = 64 * 1024 * 1024;
 /// Limit for the queued notifications of one account or remote domain.
@@ -108,7 +108,7 @@ impl Context {
     }
 
     async fn route_notification(&self, publisher: &Jid, message: Stanza, initiator: Option<Jid>) {
-        let mut flow = Flow::new(message, None);
+        let mut flow = RoutingState::new(message, None);
         flow.initiator = initiator;
         flow.publisher = Some(publisher.to_bare());
         self.router.tracer.begin_trace(&mut flow);

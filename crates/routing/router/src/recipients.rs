@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use protocol::{Condition, ErrorType, IqType, Jid, Kind, MessageType, PresenceType, StanzaError};
 
-use crate::{Account, Accounts, Flow, async_trait, unavailable};
+use crate::{Account, Accounts, RoutingState, async_trait, database_stanza_error};
 
 /// Creates accounts on demand for recipients that exist only in an authentication backend.
 #[async_trait]
@@ -26,8 +26,12 @@ impl Accounts {
     }
 
     /// Looks up the recipient's account, falling back to the authentication backends for stanzas that initiate contact.
-    pub(crate) async fn find_recipient(&self, flow: &Flow<'_>, to: &Jid) -> Result<Option<Arc<Account>>, StanzaError> {
-        let lookup_error = |error| unavailable("looking up an account", &error);
+    pub(crate) async fn find_recipient(
+        &self,
+        flow: &RoutingState<'_>,
+        to: &Jid,
+    ) -> Result<Option<Arc<Account>>, StanzaError> {
+        let lookup_error = |error| database_stanza_error("looking up an account", &error);
         let found = self.find(to).await.map_err(lookup_error)?;
         let (None, Some(backends), Some(from)) = (&found, self.backends.get(), &flow.stanza.from) else {
             return Ok(found);

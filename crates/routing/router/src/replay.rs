@@ -23,7 +23,8 @@ use protocol::Stanza;
 use storage::{LogId, Storage};
 
 use crate::{
-    Account, Accounts, ClusterState, Core, Directory, Features, Forwarder, Router, Session, inbox::RemainingMessages,
+    Account, Accounts, ClusterState, Core, Features, Forwarder, Router, Session, SessionDirectory,
+    inbox::RemainingMessages,
 };
 
 /// Maximum time to hold back new messages while waiting for a peer to report which stored messages may be replayed.
@@ -92,7 +93,7 @@ impl Router {
 pub struct Replayer {
     pub(crate) storage: Storage,
     pub(crate) accounts: Arc<Accounts>,
-    pub(crate) directory: Arc<Directory>,
+    pub(crate) directory: Arc<SessionDirectory>,
     pub(crate) cluster_state: Arc<ClusterState>,
     pub(crate) forwarder: Arc<Forwarder>,
     features: Arc<Features>,
@@ -159,7 +160,7 @@ impl Replayer {
 
     /// Replays the page that follows the message with ID `after`, or the first page if `after` is `None`.
     async fn replay_page(&self, router: &Arc<Router>, session: &Arc<Session>, after: Option<LogId>) {
-        let Some(feature) = self.features.ports().message_store.as_deref() else {
+        let Some(feature) = self.features.providers().message_store.as_deref() else {
             return session.inbox.set_remaining(RemainingMessages::Nothing);
         };
         if after.is_none() && self.has_other_replay(session) {

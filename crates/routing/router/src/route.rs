@@ -6,8 +6,8 @@ use std::sync::Arc;
 use protocol::{Jid, Kind, MessageType, PresenceType, Stanza, StanzaError};
 
 use crate::{
-    Flow, InboxEntry, Point, Router, Session, inbox, panics::catch_panic, peers::frame::MAX_HOPS,
-    pending_acks::StanzaNumber, unavailable,
+    InboxEntry, PipelinePoint, Router, RoutingState, Session, database_stanza_error, inbox, panics::catch_panic,
+    peers::frame::MAX_HOPS, pending_acks::StanzaNumber,
 };
 
 impl Router {
@@ -18,20 +18,20 @@ impl Router {
         stanza: Stanza,
         seq: Option<StanzaNumber>,
     ) {
-        let mut flow = Flow::new(stanza, Some(&sender));
+        let mut flow = RoutingState::new(stanza, Some(&sender));
         flow.seq = seq;
         self.tracer.begin_trace(&mut flow);
         self.tracer.trace_returned_error(&flow.stanza);
         let outcome = match sender.account.profile(self.storage()).await {
             Ok(_) => catch_panic(self.route_from_client(&mut flow)).await,
-            Err(error) => Err(unavailable("loading the sender's account", &error)),
+            Err(error) => Err(database_stanza_error("loading the sender's account", &error)),
         };
         self.finish(flow, outcome).await;
     }
 
     /// Runs a local client's stanza through the stages and dispatches it.
-    pub(crate) async fn route_from_client(self: &Arc<Self>, flow: &mut Flow<'_>) -> Result<(), StanzaError> {
-        if !self.run_stages(Point::FromClient, flow).await? {
+    pub(crate) async fn route_from_client(self: &Arc<Self>, flow: &mut RoutingState<'_>) -> Result<(), StanzaError> {
+        if !self.run_stages(PipelinePoint::FromClient, flow).await? {
             return Ok(());
         }
         let outcome = match flow.stanza.kind {
@@ -39,20 +39,20 @@ impl Router {
             Kind::Presence(kind) => self.send_client_presence(flow, kind).await,
             _ => self.dispatch(flow).await,
         };
-        self.run_stages(Point::Routed, flow).await?;
+        self.run_stages(PipelinePoint::Routed, flow).await?;
         outcome
     }
 
     /// Passes a local client's presence to the feature that handles its type, or routes it directly if there is none.
     async fn send_client_presence(
         self: &Arc<Self>,
-        flow: &mut Flow<'_>,
+        flow: &mut RoutingState<'_>,
         kind: PresenceType,
     ) -> Result<(), StanzaError> {
         // Probes from clients are routed directly to their recipient.
         let handler = match kind {
             PresenceType::Probe => None,
-            _ => self.features().ports().presence_handler(kind),
+            _ => self.features().providers().presence_handler(kind),
         };
         match (handler, flow.sender_session) {
             (Some(feature), Some(sender)) => {
@@ -71,8 +71,8 @@ impl Router {
     }
 
     /// Runs a stanza from a remote server or a component through the stages and dispatches it.
-    pub(crate) async fn route_from_server(self: &Arc<Self>, flow: &mut Flow<'_>) -> Result<(), StanzaError> {
-        if !self.run_stages(Point::FromServer, flow).await? {
+    pub(crate) async fn route_from_server(self: &Arc<Self>, flow: &mut RoutingState<'_>) -> Result<(), StanzaError> {
+        if !self.run_stages(PipelinePoint::FromServer, flow).await? {
             return Ok(());
         }
         self.dispatch(flow).await
@@ -88,15 +88,15 @@ impl Router {
     /// hooks.
     pub(crate) async fn route_incoming(self: &Arc<Self>, stanza: Stanza) {
         self.tracer.trace_returned_error(&stanza);
-        let mut flow = Flow::new(stanza, None);
+        let mut flow = RoutingState::new(stanza, None);
         self.tracer.begin_trace(&mut flow);
         let outcome = catch_panic(self.route_from_server(&mut flow)).await;
         self.finish(flow, outcome).await;
     }
 
-    /// Like [`Self::route`], but attributes the stanza to an [initiator](Flow::initiator).
+    /// Like [`Self::route`], but attributes the stanza to an [initiator](RoutingState::initiator).
     pub(crate) async fn route_with_initiator(self: &Arc<Self>, stanza: Stanza, initiator: Option<Jid>) {
-        let mut flow = Flow::new(stanza, None);
+        let mut flow = RoutingState::new(stanza, None);
         flow.initiator = initiator;
         self.tracer.begin_trace(&mut flow);
         self.route_flow(flow).await;
@@ -105,18 +105,18 @@ impl Router {
     /// Like [`Self::route`], but for a stanza that has already been forwarded `hops` times without reaching its
     /// recipient.
     pub(crate) async fn route_with_hops(self: &Arc<Self>, stanza: Stanza, hops: u8) {
-        let mut flow = Flow::new(stanza, None);
+        let mut flow = RoutingState::new(stanza, None);
         (flow.hops, flow.is_rerouted) = (hops, true);
         self.route_flow(flow).await;
     }
 
-    pub(crate) async fn route_flow(self: &Arc<Self>, mut flow: Flow<'_>) {
+    pub(crate) async fn route_flow(self: &Arc<Self>, mut flow: RoutingState<'_>) {
         let outcome = catch_panic(self.dispatch(&mut flow)).await;
         self.finish(flow, outcome).await;
     }
 
     /// Bounces the stanza if routing failed, then sends any follow-up stanzas that filters and features queued.
-    pub(crate) async fn finish(self: &Arc<Self>, mut flow: Flow<'_>, outcome: Result<(), StanzaError>) {
+    pub(crate) async fn finish(self: &Arc<Self>, mut flow: RoutingState<'_>, outcome: Result<(), StanzaError>) {
         if let Err(error) = outcome {
             self.tracer.trace_rejection(&flow.stanza, &error);
             self.bounce(&flow.stanza, flow.sender_session, flow.seq, &error).await;
@@ -157,7 +157,7 @@ impl Router {
 
     /// Routes an error that this server generated on behalf of a recipient, even a blocked one.
     pub(crate) async fn route_bounce(self: &Arc<Self>, response: Stanza) {
-        let mut flow = Flow::new(response, None);
+        let mut flow = RoutingState::new(response, None);
         flow.is_bounce = true;
         self.route_flow(flow).await;
     }

@@ -8,21 +8,21 @@ use std::sync::{
 use parking_lot::Mutex;
 use protocol::{Element, IqType, Jid, Kind, Stanza};
 
-use crate::{Account, AckGuard, Context, DeliveryObserver, Router, Session, To, pending_acks::StanzaNumber};
+use crate::{Account, AckGuard, Context, DeliveryObserver, IqTarget, Router, Session, pending_acks::StanzaNumber};
 
 /// A stanza being routed, together with its routing state.
-pub struct Flow<'a> {
+pub struct RoutingState<'a> {
     /// The stanza. Filters may modify it in the `Change` phase.
     pub stanza: Stanza,
     /// The local session that sent the stanza, if any.
     pub sender_session: Option<&'a Arc<Session>>,
     /// The recipient, if it is a local account. Only set on the receiving side.
     pub recipient: Option<Arc<Account>>,
-    /// See [`Flow::initiator`]. Only used if there is no `sender_session`.
+    /// See [`RoutingState::initiator`]. Only used if there is no `sender_session`.
     pub initiator: Option<Jid>,
     /// If the stanza is a notification from a local PubSub service, the user who published the item.
     pub publisher: Option<Jid>,
-    /// See [`Flow::screened_recipients`].
+    /// See [`RoutingState::screened_recipients`].
     pub(crate) screened_recipients: Vec<Jid>,
     /// The stanza's sequence number, if its stream uses acks (XEP-0198).
     pub(crate) seq: Option<StanzaNumber>,
@@ -50,8 +50,8 @@ pub struct Flow<'a> {
     pub held_id: Option<storage::LogId>,
     /// Hash identifying a message that may arrive once per device. See `deliver::deduplication`.
     pub(crate) fingerprint: Option<u64>,
-    /// Notified of the sessions that receive the message. A stage at [`Point::Deliver`](crate::Point::Deliver) may set
-    /// it.
+    /// Notified of the sessions that receive the message. A stage at
+    /// [`PipelinePoint::Deliver`](crate::PipelinePoint::Deliver) may set it.
     pub observer: Option<Box<dyn DeliveryObserver>>,
     /// Handle for recording the stanza's path through the server (see `trace`), or `None` if not computed yet.
     pub(crate) trace: Option<crate::Trace>,
@@ -64,7 +64,7 @@ pub struct Flow<'a> {
 /// Type-erased lock guards, released on drop.
 type Locks = Vec<Box<dyn Send + Sync>>;
 
-impl<'a> Flow<'a> {
+impl<'a> RoutingState<'a> {
     /// Creates a flow for `stanza`. `sender_session` is the local session that sent it, if any.
     #[must_use]
     pub fn new(stanza: Stanza, sender_session: Option<&'a Arc<Session>>) -> Self {
@@ -127,7 +127,7 @@ impl<'a> Flow<'a> {
         self.follow_ups.push(stanza);
     }
 
-    /// Returns the stanzas queued by [`Flow::send`].
+    /// Returns the stanzas queued by [`RoutingState::send`].
     #[must_use]
     pub fn follow_ups(&self) -> &[Stanza] {
         &self.follow_ups
@@ -218,7 +218,7 @@ pub struct Request {
     /// The local session that sent the request, or `None` for a remote sender.
     pub sender_session: Option<Arc<Session>>,
     /// Kind of recipient.
-    pub to: To,
+    pub to: IqTarget,
     /// The target account, or `None` if the request is addressed to a host or the account does not exist.
     pub account: Option<Arc<Account>>,
     /// The whole stanza. `from` is always set.

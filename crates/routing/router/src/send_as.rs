@@ -15,7 +15,7 @@ use protocol::{Condition, ErrorType, Kind, Stanza, StanzaError};
 use tokio::time::timeout;
 
 use crate::{
-    Account, ClientInfo, InboxEvent, Router, Session, in_doubt,
+    Account, ClientInfo, InboxEvent, Router, Session, delivery_unknown_error,
     pending_requests::{PendingRequest, message_key, new_id},
 };
 
@@ -94,7 +94,7 @@ impl SentStanza {
     /// Returns the response, which may be an error stanza. A message only has one if this server rejects it.
     ///
     /// # Errors
-    /// Returns an [`in_doubt`] error once `limit` has elapsed, since the stanza may still be delivered.
+    /// Returns an [`delivery_unknown_error`] error once `limit` has elapsed, since the stanza may still be delivered.
     pub async fn response(mut self, limit: Duration) -> Result<Option<Stanza>, StanzaError> {
         let session = &self.session;
         let request_id = self.request_id.as_deref();
@@ -108,7 +108,7 @@ impl SentStanza {
         };
         let response = timeout(limit, response).await.map_err(|_| StanzaError {
             text: Some("timed out waiting for confirmation; the stanza may still be delivered".into()),
-            ..in_doubt()
+            ..delivery_unknown_error()
         })?;
         // Check once more, because a room sends its error just before it marks the message as handled.
         Ok(response.or_else(|| self.pending.response.try_recv().ok()))

@@ -12,7 +12,9 @@ use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
 use protocol::{Condition, Jid, Kind, Stanza, StanzaError, xep::disco::Item};
 
-use crate::{Context, Flow, Hosts, Point, Router, expects_response, iq, multicast::expand_multicast, presence};
+use crate::{
+    Context, Hosts, PipelinePoint, Router, RoutingState, expects_response, iq, multicast::expand_multicast, presence,
+};
 
 /// A permit to send one large response. The next response waits until it is dropped.
 pub type ResponsePermit = Box<dyn Send + Sync>;
@@ -24,7 +26,7 @@ pub type ResponsePermit = Box<dyn Send + Sync>;
 #[async_trait]
 pub trait Service: Send + Sync + 'static {
     /// Handles a stanza addressed to one of this service's domains. Any error is returned to the sender.
-    async fn receive(&self, cx: &Context, flow: &mut Flow<'_>) -> Result<(), StanzaError>;
+    async fn receive(&self, cx: &Context, flow: &mut RoutingState<'_>) -> Result<(), StanzaError>;
 
     /// Returns the service's entry in a host's disco#items, or `None` if it is not listed there.
     fn disco_item(&self, _domain: &str, _host: &str) -> Option<Item> {
@@ -85,7 +87,7 @@ pub trait Service: Send + Sync + 'static {
 
     /// Handles a message that the same service on a peer sent with [`Context::send_to_service`]. Messages from one peer
     /// arrive in order and at most once. The next one waits until this returns, so slow work must be spawned.
-    async fn node_message(&self, _cx: &Context, _node: u64, _message: Bytes) {}
+    async fn on_peer_message(&self, _cx: &Context, _node: u64, _message: Bytes) {}
 
     /// Registers the RPC handlers that peers call. Called by [`Services::connect`].
     fn register_rpc(&self, _handlers: &base::rpc::Handlers) {}
@@ -104,7 +106,7 @@ struct HostService;
 
 #[async_trait]
 impl Service for HostService {
-    async fn receive(&self, cx: &Context, flow: &mut Flow<'_>) -> Result<(), StanzaError> {
+    async fn receive(&self, cx: &Context, flow: &mut RoutingState<'_>) -> Result<(), StanzaError> {
         // A local client's multicast stanza was already expanded by an earlier stage.
         if flow.sender_session.is_none() && !expand_multicast(&cx.router, flow).resolve().await? {
             return Ok(());
@@ -278,8 +280,8 @@ impl fmt::Debug for Registration {
 impl Router {
     /// Passes a stanza to the service for the recipient's domain. One without a `to` attribute is addressed to the
     /// sender's own account (RFC 6120 §10.3).
-    pub async fn dispatch(self: &Arc<Self>, flow: &mut Flow<'_>) -> Result<(), StanzaError> {
-        if !self.run_stages(Point::Dispatch, flow).await? {
+    pub async fn dispatch(self: &Arc<Self>, flow: &mut RoutingState<'_>) -> Result<(), StanzaError> {
+        if !self.run_stages(PipelinePoint::Dispatch, flow).await? {
             return Ok(());
         }
         let service = match (&flow.stanza.to, flow.sender_session) {

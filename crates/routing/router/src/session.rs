@@ -53,7 +53,7 @@ pub struct Session {
     pub pending_acks: PendingAcks,
     /// Stanzas from the client that are being processed in the background.
     pub(crate) slow_stanzas: SlowStanzas,
-    /// Created on first use. See [`Session::device_state`].
+    /// Per-device state, created lazily. See [`Session::device_state`].
     pub(crate) device: OnceLock<Box<dyn DeviceState>>,
     /// Traffic counters and stream state.
     pub stats: SessionStats,
@@ -63,11 +63,11 @@ pub struct Session {
     prefetched: Mutex<Option<start::PrefetchedData>>,
     credentials_version: AtomicI64,
     credentials_lock: tokio::sync::Mutex<()>,
-    /// The login that last resumed the stream on this node.
+    /// Details of the client that last resumed the stream on this node.
     resumed_by: Mutex<Option<Box<ClientInfo>>>,
     priority: AtomicI16,
     presence: Mutex<Option<Arc<Stanza>>>,
-    /// Recipients of directed presence, each with the number of bytes by which its presence exceeds the typical size.
+    /// Directed presence recipients, mapped to the bytes charged for each (stanza size above `TYPICAL_PRESENCE_BYTES`).
     directed: Mutex<HashMap<Jid, usize>>,
     /// Entities to which the client has revealed its full JID.
     recipients: Mutex<RecentRecipients>,
@@ -103,7 +103,7 @@ pub struct ClientInfo {
     pub is_encrypted: bool,
     /// TLS version and cipher, if known.
     pub tls: Option<ClientTls>,
-    /// For a web client served from the same origin as this server, that origin, such as `http://localhost:7070`. The
+    /// The web client's origin if it matches this server's, such as `http://localhost:7070`. The
     /// client can claim any origin, so use this only in responses to the same client.
     pub page_origin: Option<Box<str>>,
     /// The SASL mechanism used to log in.
@@ -204,8 +204,8 @@ impl Session {
         self.jid.resource().unwrap_or_default()
     }
 
-    /// Returns the credentials version known to this client. If the credentials have since been changed elsewhere, the
-    /// client may not change the password.
+    /// Returns the credentials version as of this client's last authentication or password change. If the credentials
+    /// have since been changed elsewhere, the client may not change the password.
     #[must_use]
     pub fn credentials_version(&self) -> i64 {
         self.credentials_version.load(Ordering::Acquire)
@@ -216,7 +216,7 @@ impl Session {
         self.credentials_version.store(version, Ordering::Release);
     }
 
-    /// Records the login that resumes the stream (XEP-0198 §5), so that logging out that device also ends the session.
+    /// Records the client that resumes the stream (XEP-0198 §5), so that logging out that device also ends the session.
     pub fn set_resumed_by(&self, client: &ClientInfo) {
         *self.resumed_by.lock() = Some(Box::new(client.clone()));
     }
@@ -381,7 +381,7 @@ impl Session {
         self.inbox.set_disconnected(false);
     }
 
-    /// Returns whether so many of the client's stanzas are still being processed that no more may be accepted.
+    /// Returns whether the client has reached its limit of in-progress stanzas.
     ///
     /// The session is notified when this clears. It must keep draining its inbox in the meantime, because the pending
     /// stanzas may be waiting for space there.
@@ -395,7 +395,7 @@ impl Session {
         self.slow_stanzas.all_finished().await;
     }
 
-    /// Applies backpressure by pausing reads from a client that sends faster than a recipient can keep up with.
+    /// Applies backpressure by pausing reads from a client that is outpacing a recipient.
     pub fn throttle(&self, pause: Duration) {
         let micros = u32::try_from(pause.as_micros()).unwrap_or(u32::MAX);
         if micros > 0 {
@@ -417,19 +417,19 @@ impl Session {
         self.inbox.close(reason);
     }
 
-    /// Marks the session as ended. Called once its end has been announced.
+    /// Marks the session as ended. Called once teardown or handover is complete.
     pub(crate) fn set_ended(&self) {
         self.end.has_ended.store(true, Ordering::Release);
         self.end.ended.notify_waiters();
     }
 
-    /// Returns whether the session has ended and its end has been announced.
+    /// Returns whether the session's teardown or handover is complete.
     #[must_use]
     pub fn has_ended(&self) -> bool {
         self.end.has_ended.load(Ordering::Acquire)
     }
 
-    /// Waits until the session has ended and its end has been announced.
+    /// Waits until the session's teardown or handover is complete.
     pub async fn ended(&self) {
         let notified = self.end.ended.notified();
         tokio::pin!(notified);

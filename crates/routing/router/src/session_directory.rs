@@ -24,7 +24,7 @@ const SHARDS: usize = 64;
 
 /// All live sessions on this node.
 #[derive(Debug)]
-pub struct Directory {
+pub struct SessionDirectory {
     shards: Vec<RwLock<HashMap<Jid, Sessions, RandomState>>>,
     hasher: RandomState,
     /// Accumulated traffic of sessions that have ended.
@@ -42,7 +42,7 @@ pub enum InsertError {
     TooManySessions,
 }
 
-impl Default for Directory {
+impl Default for SessionDirectory {
     fn default() -> Self {
         Self {
             shards: (0..SHARDS).map(|_| RwLock::default()).collect(),
@@ -53,7 +53,7 @@ impl Default for Directory {
     }
 }
 
-impl Directory {
+impl SessionDirectory {
     fn shard(&self, bare_jid: &str) -> &RwLock<HashMap<Jid, Sessions, RandomState>> {
         use std::hash::BuildHasher;
         let hash = self.hasher.hash_one(bare_jid);

@@ -12,14 +12,14 @@ use protocol::{Jid, StreamError};
 use smallvec::SmallVec;
 
 use crate::{
-    Account, ClientInfo, Directory, Flow, Inbox, Session,
+    Account, ClientInfo, Inbox, RoutingState, Session, SessionDirectory,
     peers::{ClusterState, Entries, SessionEntry, frame::MAX_HOPS},
 };
 
 /// The cluster-wide session table. Publishes local sessions to peers and resolves resource conflicts.
 #[derive(Debug)]
 pub struct SessionTable {
-    pub(crate) directory: Arc<Directory>,
+    pub(crate) directory: Arc<SessionDirectory>,
     pub(crate) cluster_state: Arc<ClusterState>,
     /// The next *generation* to assign. A generation is a session's unique ID on this node.
     generations: AtomicU64,
@@ -28,7 +28,11 @@ pub struct SessionTable {
 }
 
 impl SessionTable {
-    pub(crate) fn new(directory: &Arc<Directory>, cluster_state: &Arc<ClusterState>, inbox_stanzas: usize) -> Self {
+    pub(crate) fn new(
+        directory: &Arc<SessionDirectory>,
+        cluster_state: &Arc<ClusterState>,
+        inbox_stanzas: usize,
+    ) -> Self {
         Self {
             directory: directory.clone(),
             cluster_state: cluster_state.clone(),
@@ -198,7 +202,7 @@ impl SessionTable {
     }
 
     /// Returns the account's sessions on peers, or nothing if the stanza has reached its hop limit.
-    pub(crate) fn reachable_sessions(&self, flow: &Flow<'_>, bare: &str) -> Entries {
+    pub(crate) fn reachable_sessions(&self, flow: &RoutingState<'_>, bare: &str) -> Entries {
         if flow.hops < MAX_HOPS {
             self.cluster_state.remote_sessions.sessions(bare)
         } else {

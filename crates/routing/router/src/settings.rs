@@ -14,7 +14,7 @@ pub struct Settings {
     pub trust: TrustSettings,
     /// These domains and their subdomains are blocked in addition to the blocklist entries. This property is intended
     /// for configuration files. To block a domain at runtime, use the Blocklist page or the hearth blocklist command.
-    #[property("s2s.blocked", "Blocked domains", list = DOMAINS)]
+    #[property("s2s.blocked", "Blocked domains", list = DOMAIN_LIST_VALIDATOR)]
     #[effects(none)]
     pub blocked_domains: Vec<Jid>,
     /// At this limit, a new login replaces the session that has been disconnected the longest.
@@ -101,7 +101,7 @@ const SENDERS: Check = Check {
 };
 
 /// Validator for properties that list domains.
-pub const DOMAINS: Check = Check {
+pub const DOMAIN_LIST_VALIDATOR: Check = Check {
     allowed: StaticText("domain names, such as \"example.org\""),
     is_allowed: |text| Jid::from_parts(None, text, None).is_ok(),
 };

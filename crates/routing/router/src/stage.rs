@@ -1,7 +1,7 @@
 //! Stages: the extension point for everything that inspects, changes, records or stops a stanza.
 //!
-//! The router defines the [`Point`]s on a stanza's path and runs each point's stages in list order. The server's stage
-//! list is in `extensions/im/src/stages/mod.rs`.
+//! The router defines the [`PipelinePoint`]s on a stanza's path and runs each point's stages in list order. The
+//! server's stage list is in `extensions/im/src/stages/mod.rs`.
 //!
 //! A stage is a synchronous function, so running it does not allocate. One that needs I/O for a particular stanza
 //! returns [`Verdict::wait`], and the next stage runs only after that future has completed.
@@ -11,44 +11,44 @@ use std::sync::Arc;
 use futures_util::future::BoxFuture;
 use protocol::StanzaError;
 
-use crate::{Account, FilterResult, Flow, Router, unavailable};
+use crate::{Account, FilterResult, Router, RoutingState, database_stanza_error};
 
 /// A handler attached to a point in the routing pipeline.
 pub struct Stage {
-    point: Point,
+    point: PipelinePoint,
     handler: Box<dyn Handler>,
 }
 
 /// The points in the routing pipeline, in the order in which a stanza reaches them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Point {
-    /// A local client has sent the stanza. [`Flow::sender_session`] is set, and the account's profile (its roster,
-    /// blocklist and preferences) is loaded.
+pub enum PipelinePoint {
+    /// A local client has sent the stanza. [`RoutingState::sender_session`] is set, and the account's profile (its
+    /// roster, blocklist and preferences) is loaded.
     FromClient,
     /// A remote server or a component has sent the stanza.
     FromServer,
     /// A stanza of any origin is about to be passed to the service of its recipient's domain.
     Dispatch,
-    /// The stanza is addressed to a local account. From here on, [`Flow::recipient`] is set if the account exists. A
-    /// stage must not reveal to the sender whether it does.
+    /// The stanza is addressed to a local account. From here on, [`RoutingState::recipient`] is set if the account
+    /// exists. A stage must not reveal to the sender whether it does.
     ToAccount,
-    /// A message has passed [`Point::ToAccount`].
+    /// A message has passed [`PipelinePoint::ToAccount`].
     Message,
-    /// Available, unavailable or error presence has passed [`Point::ToAccount`] on a node with the recipient's
+    /// Available, unavailable or error presence has passed [`PipelinePoint::ToAccount`] on a node with the recipient's
     /// sessions.
     Presence,
-    /// A subscription stanza or a probe has passed [`Point::ToAccount`].
+    /// A subscription stanza or a probe has passed [`PipelinePoint::ToAccount`].
     Subscription,
-    /// An IQ for a client's full JID has passed [`Point::ToAccount`].
+    /// An IQ for a client's full JID has passed [`PipelinePoint::ToAccount`].
     ClientIq,
     /// A message is within its recipient's quota, and is about to be delivered or stored.
     Deliver,
-    /// A stanza that passed [`Point::FromClient`] has been routed, successfully or not. Delivery may have taken the
-    /// contents of [`Flow::stanza`].
+    /// A stanza that passed [`PipelinePoint::FromClient`] has been routed, successfully or not. Delivery may have taken
+    /// the contents of [`RoutingState::stanza`].
     Routed,
 }
 
-const POINT_COUNT: usize = Point::Routed as usize + 1;
+const POINT_COUNT: usize = PipelinePoint::Routed as usize + 1;
 
 /// A stage's decision about a stanza.
 #[must_use]
@@ -66,9 +66,9 @@ pub enum Verdict<'a> {
 impl Stage {
     /// Creates a stage from a stateless function.
     #[must_use]
-    pub fn new<F>(point: Point, function: F) -> Self
+    pub fn new<F>(point: PipelinePoint, function: F) -> Self
     where
-        F: for<'a, 'f> Fn(&'a Arc<Router>, &'a mut Flow<'f>) -> Verdict<'a> + Send + Sync + 'static,
+        F: for<'a, 'f> Fn(&'a Arc<Router>, &'a mut RoutingState<'f>) -> Verdict<'a> + Send + Sync + 'static,
     {
         Self {
             point,
@@ -78,10 +78,10 @@ impl Stage {
 
     /// Creates a stage that calls a method on `component`.
     #[must_use]
-    pub fn from_method<T, F>(point: Point, component: &Arc<T>, method: F) -> Self
+    pub fn from_method<T, F>(point: PipelinePoint, component: &Arc<T>, method: F) -> Self
     where
         T: Send + Sync + 'static,
-        F: for<'a, 'f> Fn(&'a T, &'a Arc<Router>, &'a mut Flow<'f>) -> Verdict<'a> + Send + Sync + 'static,
+        F: for<'a, 'f> Fn(&'a T, &'a Arc<Router>, &'a mut RoutingState<'f>) -> Verdict<'a> + Send + Sync + 'static,
     {
         let component = Arc::clone(component);
         Self {
@@ -153,7 +153,11 @@ impl Pipeline {
 
 impl Router {
     /// Runs the stages of one point. Returns whether the stanza proceeds.
-    pub(crate) async fn run_stages(self: &Arc<Self>, point: Point, flow: &mut Flow<'_>) -> Result<bool, StanzaError> {
+    pub(crate) async fn run_stages(
+        self: &Arc<Self>,
+        point: PipelinePoint,
+        flow: &mut RoutingState<'_>,
+    ) -> Result<bool, StanzaError> {
         for stage in &self.pipeline.0[point as usize] {
             let decision = match stage.handler.run(self, flow) {
                 Verdict::Continue => continue,
@@ -168,35 +172,36 @@ impl Router {
         Ok(true)
     }
 
-    /// Loads the recipient's profile and runs the stages of [`Point::ToAccount`]. Returns whether the stanza proceeds.
+    /// Loads the recipient's profile and runs the stages of [`PipelinePoint::ToAccount`]. Returns whether the stanza
+    /// proceeds.
     ///
     /// # Errors
     ///
     /// Fails if the database is unavailable or a stage rejects the stanza.
     pub async fn run_recipient_stages(
         self: &Arc<Self>,
-        flow: &mut Flow<'_>,
+        flow: &mut RoutingState<'_>,
         account: &Arc<Account>,
     ) -> Result<bool, StanzaError> {
         if let Err(error) = account.profile(self.storage()).await {
-            return Err(unavailable("loading an account", &error));
+            return Err(database_stanza_error("loading an account", &error));
         }
         flow.recipient = Some(account.clone());
-        self.run_stages(Point::ToAccount, flow).await
+        self.run_stages(PipelinePoint::ToAccount, flow).await
     }
 }
 
 trait Handler: Send + Sync {
-    fn run<'a>(&'a self, router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a>;
+    fn run<'a>(&'a self, router: &'a Arc<Router>, flow: &'a mut RoutingState<'_>) -> Verdict<'a>;
 }
 
 struct Function<F>(F);
 
 impl<F> Handler for Function<F>
 where
-    F: for<'a, 'f> Fn(&'a Arc<Router>, &'a mut Flow<'f>) -> Verdict<'a> + Send + Sync,
+    F: for<'a, 'f> Fn(&'a Arc<Router>, &'a mut RoutingState<'f>) -> Verdict<'a> + Send + Sync,
 {
-    fn run<'a>(&'a self, router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
+    fn run<'a>(&'a self, router: &'a Arc<Router>, flow: &'a mut RoutingState<'_>) -> Verdict<'a> {
         (self.0)(router, flow)
     }
 }
@@ -209,9 +214,9 @@ struct Method<T, F> {
 impl<T, F> Handler for Method<T, F>
 where
     T: Send + Sync + 'static,
-    F: for<'a, 'f> Fn(&'a T, &'a Arc<Router>, &'a mut Flow<'f>) -> Verdict<'a> + Send + Sync,
+    F: for<'a, 'f> Fn(&'a T, &'a Arc<Router>, &'a mut RoutingState<'f>) -> Verdict<'a> + Send + Sync,
 {
-    fn run<'a>(&'a self, router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
+    fn run<'a>(&'a self, router: &'a Arc<Router>, flow: &'a mut RoutingState<'_>) -> Verdict<'a> {
         (self.method)(&self.component, router, flow)
     }
 }

@@ -11,9 +11,9 @@ use protocol::{Condition, Element, Jid, Kind, MessageType, PresenceType, Stanza,
 
 use crate::Router;
 
-/// The application-specific condition used by [`in_doubt`], as `(name, namespace)`.
+/// The application-specific condition used by [`delivery_unknown_error`], as `(name, namespace)`.
 const IN_DOUBT_CONDITION: (&str, &str) = ("unconfirmed", "urn:hearth:errors");
-/// The application-specific condition used by [`over_quota`], as `(name, namespace)`.
+/// The application-specific condition used by [`over_quota_error`], as `(name, namespace)`.
 const OVER_QUOTA_CONDITION: (&str, &str) = ("over-quota", "urn:hearth:errors");
 /// Time for which a room's stanzas stay queued for an unreachable occupant. Long enough to outlast a server restart.
 pub const ROOM_RETRY_TIME: Duration = Duration::from_secs(5 * 60);
@@ -113,29 +113,29 @@ fn is_self_presence(presence: &Stanza) -> bool {
 
 /// Returns the error for a stanza that may or may not have arrived before its stream broke.
 #[must_use]
-pub fn in_doubt() -> StanzaError {
+pub fn delivery_unknown_error() -> StanzaError {
     let text = "the connection to the remote server was lost before it acknowledged this stanza";
     StanzaError::with_text(Condition::RemoteServerTimeout, text)
         .with_application(Element::new(IN_DOUBT_CONDITION.0, IN_DOUBT_CONDITION.1))
 }
 
-/// Returns whether this is an [`in_doubt`] error. Such an error does not mean that the recipient is gone, because the
-/// stream is shared and another sender's stanza may have broken it.
+/// Returns whether this is an [`delivery_unknown_error`] error. Such an error does not mean that the recipient is gone,
+/// because the stream is shared and another sender's stanza may have broken it.
 #[must_use]
-pub fn is_in_doubt(error: &StanzaError) -> bool {
+pub fn is_delivery_unknown(error: &StanzaError) -> bool {
     (error.application.as_ref()).is_some_and(|condition| condition.is(IN_DOUBT_CONDITION.0, IN_DOUBT_CONDITION.1))
 }
 
 /// Returns the error for a private room message that exceeds the recipient's quota. Unlike errors for broadcast
 /// messages, a local room relays it to the author.
 #[must_use]
-pub fn over_quota() -> StanzaError {
+pub fn over_quota_error() -> StanzaError {
     let text = "too many messages are queued for this occupant; try again later";
     StanzaError::with_text(Condition::ResourceConstraint, text)
         .with_application(Element::new(OVER_QUOTA_CONDITION.0, OVER_QUOTA_CONDITION.1))
 }
 
-/// Returns whether this is an [`over_quota`] error.
+/// Returns whether this is an [`over_quota_error`] error.
 #[must_use]
 pub fn is_over_quota(error: &StanzaError) -> bool {
     (error.application.as_ref()).is_some_and(|condition| condition.is(OVER_QUOTA_CONDITION.0, OVER_QUOTA_CONDITION.1))

@@ -2,8 +2,8 @@
 //!
 //! A *link* is the outgoing connection and queue for one pair of local and remote domains. Each stanza, and any link
 //! opened for it, is charged to a *party*: the local account or remote domain that caused the stanza to be sent. This
-//! is the stanza's [initiator](router::Flow::initiator) if it has one. Otherwise it is the recipient, who solicited the
-//! stanza, for example by sending a request or joining a room.
+//! is the stanza's [initiator](router::RoutingState::initiator) if it has one. Otherwise it is the recipient, who
+//! solicited the stanza, for example by sending a request or joining a room.
 //!
 //! Local accounts and remote domains have separate budgets, so remote servers cannot starve local users.
 

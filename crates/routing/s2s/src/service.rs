@@ -4,7 +4,7 @@ use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 use protocol::{Condition, Jid, Kind, Stanza, StanzaError};
-use router::{Context, Flow, ROOM_RETRY_TIME, ResponsePermit, Service, async_trait, expects_response};
+use router::{Context, ROOM_RETRY_TIME, ResponsePermit, RoutingState, Service, async_trait, expects_response};
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -32,7 +32,7 @@ pub(crate) struct RemoteService(pub(crate) Weak<Server>);
 
 #[async_trait]
 impl Service for RemoteService {
-    async fn receive(&self, cx: &Context, flow: &mut Flow<'_>) -> Result<(), StanzaError> {
+    async fn receive(&self, cx: &Context, flow: &mut RoutingState<'_>) -> Result<(), StanzaError> {
         let is_from_guest = cx.is_caused_by_guest(flow).await;
         let result = match self.0.upgrade() {
             Some(server) if is_from_guest && !server.settings.load().allows_guests => {
@@ -73,7 +73,7 @@ impl Service for RemoteService {
         NAME
     }
 
-    async fn node_message(&self, _cx: &Context, node: u64, message: Bytes) {
+    async fn on_peer_message(&self, _cx: &Context, node: u64, message: Bytes) {
         if let (Some(server), Some(Message::Retry(remote))) = (self.0.upgrade(), base::rpc::decode(node, &message)) {
             server.links.retry(remote);
         }
@@ -92,8 +92,8 @@ impl Server {
 
     /// Queues a stanza for the recipient's server. Later failures are bounced to the sender asynchronously.
     ///
-    /// `initiator` is the user or service whose action caused the stanza, if any (see [`Flow::initiator`]). The stanza
-    /// counts toward the initiator's quotas, or else toward the recipient's.
+    /// `initiator` is the user or service whose action caused the stanza, if any (see [`RoutingState::initiator`]). The
+    /// stanza counts toward the initiator's quotas, or else toward the recipient's.
     fn send(self: &Arc<Self>, stanza: &Stanza, initiator: Option<&Jid>) -> Result<(), StanzaError> {
         let (Some(from), Some(to)) = (&stanza.from, &stanza.to) else {
             return Ok(());

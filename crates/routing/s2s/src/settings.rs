@@ -29,7 +29,7 @@ pub struct Settings {
     #[default(true)]
     pub is_enabled: bool,
     /// Restricts federation to these domains and their subdomains. If empty, all domains are allowed.
-    #[property("s2s.allowed", "Federation allowlist", list = router::DOMAINS)]
+    #[property("s2s.allowed", "Federation allowlist", list = router::DOMAIN_LIST_VALIDATOR)]
     #[effects(none)]
     pub allowed: Vec<DomainName>,
     /// Rejects remote servers that do not use TLS.
@@ -44,7 +44,7 @@ pub struct Settings {
     #[default(true)]
     pub needs_certificates: bool,
     /// These domains and their subdomains may federate without a valid certificate.
-    #[property("s2s.certificate_exceptions", "Domains exempt from certificate validation", list = router::DOMAINS)]
+    #[property("s2s.certificate_exceptions", "Domains exempt from certificate validation", list = router::DOMAIN_LIST_VALIDATOR)]
     #[effects(RevealsContent, PersistentAccess)]
     pub certificate_exceptions: Vec<DomainName>,
     /// Overrides DNS for specific remote domains, for example to reach a server on the local network. A domain can have

@@ -16,7 +16,7 @@ use i18n::StaticText;
 use jiff::Timestamp;
 use ops::{cluster::Clustering, hosts::MAX_STATISTICS_DAYS};
 use protocol::{Kind, ns};
-use router::{Feature, FilterResult, Flow, Phase, Router, Side, async_trait};
+use router::{Feature, FilterResult, Phase, Router, RoutingState, Side, async_trait};
 use storage::{HostId, StorageError};
 use tokio::sync::Mutex;
 use tokio_util::sync::CancellationToken;
@@ -73,7 +73,7 @@ impl Feature for MessageCounts {
     }
 
     /// Counts only messages with a body, which excludes typing notifications and the like.
-    fn filter(&self, _side: Side, _phase: Phase, flow: &mut Flow<'_>) -> FilterResult {
+    fn filter(&self, _side: Side, _phase: Phase, flow: &mut RoutingState<'_>) -> FilterResult {
         if let Some(sender) = flow.sender_session
             && matches!(flow.stanza.kind, Kind::Message(_))
             && flow.stanza.has("body", ns::CLIENT)

@@ -1,7 +1,7 @@
 //! Delivery traces, which show what happened to each message between two JIDs without revealing its content.
 
 use protocol::Jid;
-use router::{FoundMessage, FoundStep, GapCause, Step, TraceQuery};
+use router::{GapCause, Step, TraceQuery, TracedMessage, TracedStep};
 
 use crate::{
     certificates::Severity,
@@ -242,7 +242,7 @@ async fn resolve_party(cx: Call<'_>, text: &str) -> Result<Jid, OpsError> {
 }
 
 impl MessageTrace {
-    fn new(message: FoundMessage, parties: &[Jid; 2]) -> Self {
+    fn new(message: TracedMessage, parties: &[Jid; 2]) -> Self {
         let outcome = TraceOutcome::from_steps(&message.steps);
         Self {
             from: parties[message.sender].to_string(),
@@ -259,7 +259,7 @@ impl MessageTrace {
 
 impl TraceOutcome {
     /// Derives the status from the last conclusive step, except that `Delivered` is final.
-    fn from_steps(steps: &[FoundStep]) -> Self {
+    fn from_steps(steps: &[TracedStep]) -> Self {
         let mut outcome = Self::Unknown;
         let mut is_stored = false;
         for step in steps.iter().filter(|step| !step.is_for_sender) {
@@ -316,7 +316,7 @@ impl TraceOutcome {
 }
 
 impl TraceStep {
-    fn new(found: FoundStep) -> Self {
+    fn new(found: TracedStep) -> Self {
         let non_empty = |text: String| Some(text).filter(|text| !text.is_empty());
         Self {
             at: found.at,
@@ -328,7 +328,7 @@ impl TraceStep {
     }
 }
 
-fn step_description(found: &FoundStep) -> Text {
+fn step_description(found: &TracedStep) -> Text {
     let detail = &found.detail;
     match found.step {
         Step::FromClient => text!("received from one of the sender's devices"),
@@ -438,7 +438,7 @@ mod tests {
 
     #[test]
     fn outcome_is_derived_from_steps() {
-        let found = |step: &Step| FoundStep {
+        let found = |step: &Step| TracedStep {
             at: Timestamp::UNIX_EPOCH,
             step: *step,
             is_for_sender: false,

@@ -12,7 +12,7 @@ use std::{
 use async_trait::async_trait;
 use bytes::Bytes;
 use protocol::{Condition, StanzaError};
-use router::{Context, Flow, Router, Service};
+use router::{Context, Router, RoutingState, Service};
 use serde::{Deserialize, Serialize};
 use storage::StorageError;
 
@@ -187,7 +187,7 @@ pub(crate) struct BlocklistService;
 
 #[async_trait]
 impl Service for BlocklistService {
-    async fn receive(&self, _cx: &Context, _flow: &mut Flow<'_>) -> Result<(), StanzaError> {
+    async fn receive(&self, _cx: &Context, _flow: &mut RoutingState<'_>) -> Result<(), StanzaError> {
         Err(Condition::ServiceUnavailable.into())
     }
 
@@ -196,7 +196,7 @@ impl Service for BlocklistService {
     }
 
     /// Handles a peer's announcement that it is removing a sender's stored messages.
-    async fn node_message(&self, cx: &Context, _node: u64, _message: Bytes) {
+    async fn on_peer_message(&self, cx: &Context, _node: u64, _message: Bytes) {
         Antispam::from_router(cx.router()).blocklist.record_block();
     }
 }

@@ -27,8 +27,8 @@ use jiff::Timestamp;
 use parking_lot::Mutex;
 use protocol::{Condition, Jid, Kind, MessageType, PresenceType, Stanza, StanzaError, ns};
 use router::{
-    Accounts, Blocklist, ClusterState, Core, Directory, Flow, Forwarder, Router, Services, Tracer, Verdict,
-    expects_response, inviters,
+    Accounts, Blocklist, ClusterState, Core, Forwarder, Router, RoutingState, Services, SessionDirectory, Tracer,
+    Verdict, expects_response, inviters,
 };
 use storage::{LogId, Storage, StoredMessage};
 
@@ -54,7 +54,7 @@ pub struct ServerBlocklist {
     storage: Storage,
     services: Arc<Services>,
     accounts: Arc<Accounts>,
-    directory: Arc<Directory>,
+    directory: Arc<SessionDirectory>,
     cluster_state: Arc<ClusterState>,
     forwarder: Arc<Forwarder>,
     tracer: Arc<Tracer>,
@@ -112,7 +112,7 @@ impl ServerBlocklist {
     ///
     /// # Errors
     /// Returns `not-allowed` if either party is blocked and the sender expects a response.
-    pub(crate) fn check(&self, flow: &Flow<'_>) -> Result<bool, StanzaError> {
+    pub(crate) fn check(&self, flow: &RoutingState<'_>) -> Result<bool, StanzaError> {
         let stanza = &flow.stanza;
         let (true, Some(from), Some(to)) = (self.has_rules(), &stanza.from, &stanza.to) else {
             return Ok(true);
@@ -165,13 +165,13 @@ impl ServerBlocklist {
     }
 
     /// Routing stage that rejects a local client's stanza to a blocked JID.
-    pub fn filter_client_stanza<'a>(&'a self, _router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
+    pub fn filter_client_stanza<'a>(&'a self, _router: &'a Arc<Router>, flow: &'a mut RoutingState<'_>) -> Verdict<'a> {
         self.check(flow).into()
     }
 
     /// Routing stage that rejects a stanza to or from a blocked JID. Stanzas from local clients are skipped, because
     /// `filter_client_stanza` has already checked them.
-    pub fn filter_routed_stanza<'a>(&'a self, _router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
+    pub fn filter_routed_stanza<'a>(&'a self, _router: &'a Arc<Router>, flow: &'a mut RoutingState<'_>) -> Verdict<'a> {
         if flow.sender_session.is_some() {
             return Verdict::Continue;
         }

@@ -9,7 +9,7 @@ use std::{
 };
 
 use protocol::{Jid, PresenceType, Stanza};
-use router::{Account, Accounts, Blocklist as _, Router, Session, removed_from_room};
+use router::{Account, Accounts, Blocklist as _, Router, Session, room_removal_presence};
 use storage::{PurgeContext, Storage, StorageError};
 
 use super::{Rules, changes::RemovalNotice};
@@ -223,7 +223,7 @@ fn unavailable_presences(session: &Session, is_blocked: impl Fn(&Jid) -> bool) -
         .filter(|to| !to.is_bare() && is_blocked(to))
     {
         session.remove_directed_presence(&to);
-        presences.push(removed_from_room(to));
+        presences.push(room_removal_presence(to));
     }
     presences
 }

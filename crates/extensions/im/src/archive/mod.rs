@@ -26,8 +26,8 @@ use protocol::{
     xep::{full_text, mam, retraction::TOMBSTONES, stanza_id},
 };
 use router::{
-    Account, Context, Disco, Feature, IqPayload, IqResult, Ports, Profile, Request, Session, To, Xep, async_trait,
-    should_archive,
+    Account, Context, Disco, Feature, IqPayload, IqResult, IqTarget, Profile, Providers, Request, Session, Xep,
+    async_trait, should_archive,
 };
 use storage::{ArchiveRule, LogDirection, LogId, LogOwner, StoredMessage, TextExtractor};
 
@@ -95,9 +95,9 @@ impl Feature for Archives {
 
     fn iq_payloads(&self) -> &'static [IqPayload] {
         &[
-            (To::OwnAccount, "query", ns::MAM),
-            (To::OwnAccount, "metadata", ns::MAM),
-            (To::OwnAccount, "prefs", ns::MAM),
+            (IqTarget::OwnAccount, "query", ns::MAM),
+            (IqTarget::OwnAccount, "metadata", ns::MAM),
+            (IqTarget::OwnAccount, "prefs", ns::MAM),
         ]
     }
 
@@ -130,8 +130,8 @@ impl Feature for Archives {
         }
     }
 
-    fn connect(self: Arc<Self>, ports: &mut Ports) {
-        ports.archive = Some(self);
+    fn connect(self: Arc<Self>, providers: &mut Providers) {
+        providers.archive = Some(self);
     }
 }
 

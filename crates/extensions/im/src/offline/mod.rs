@@ -12,7 +12,7 @@ use std::{sync::Arc, time::Duration};
 use protocol::{Condition, Kind, MessageType, Stanza, StanzaError, ns};
 use push::mark_replayed;
 use router::{
-    Account, AckGuard, Context, Delivery, Disco, Feature, FilterResult, LockError, LogCursor, MessageStore, Ports,
+    Account, AckGuard, Context, Delivery, Disco, Feature, FilterResult, LockError, LogCursor, MessageStore, Providers,
     ReplayOutcome, Session, Step, UndeliveredMessage, Xep, async_trait, read_stored, should_store,
 };
 use storage::{LogId, StoredMessage};
@@ -61,8 +61,8 @@ impl Feature for Offline {
         }
     }
 
-    fn connect(self: Arc<Self>, ports: &mut Ports) {
-        ports.message_store = Some(self);
+    fn connect(self: Arc<Self>, providers: &mut Providers) {
+        providers.message_store = Some(self);
     }
 }
 
@@ -206,7 +206,7 @@ fn quota_full_error(message: &Stanza) -> StanzaError {
     let is_from_occupant = message.from.as_ref().is_some_and(|from| !from.is_bare());
     let is_private = is_from_occupant && message.kind != Kind::Message(MessageType::Groupchat);
     let condition = match message.has("x", ns::MUC_USER) {
-        true if is_private => return router::over_quota(),
+        true if is_private => return router::over_quota_error(),
         true => Condition::ResourceConstraint,
         false => Condition::ServiceUnavailable,
     };

@@ -8,7 +8,7 @@ use std::{
 
 use parking_lot::Mutex;
 use protocol::{Jid, Kind, PresenceType};
-use router::{Account, Context, Flow, Session, SessionEntry};
+use router::{Account, Context, RoutingState, Session, SessionEntry};
 
 use crate::contact::{
     State,
@@ -27,7 +27,7 @@ pub(super) struct PeerDirectedPresence(Mutex<HashMap<Jid, HashSet<Jid>>>);
 
 impl PeerDirectedPresence {
     /// Records directed available presence, and clears the record on unavailable presence.
-    pub(super) fn observe(&self, flow: &Flow<'_>) {
+    pub(super) fn observe(&self, flow: &RoutingState<'_>) {
         let (Kind::Presence(kind), true) = (flow.stanza.kind, flow.local_only()) else {
             return;
         };

@@ -7,7 +7,7 @@ use protocol::{
         disco::{Identity, Info, Item, Items},
     },
 };
-use router::{Context, Flow, Service, async_trait};
+use router::{Context, RoutingState, Service, async_trait};
 
 use crate::proxy65::{Proxy, relay};
 
@@ -16,7 +16,7 @@ const NAME: &str = "SOCKS5 Bytestreams";
 
 impl Proxy {
     /// Handles an IQ request and returns the result's payload, if any.
-    fn handle_iq(&self, flow: &Flow<'_>) -> Result<Option<Element>, StanzaError> {
+    fn handle_iq(&self, flow: &RoutingState<'_>) -> Result<Option<Element>, StanzaError> {
         let payload = flow.stanza.children.first().ok_or(Condition::BadRequest)?;
         let is_set = flow.stanza.kind == Kind::Iq(IqType::Set);
         match (payload.name(), payload.ns()) {
@@ -30,7 +30,7 @@ impl Proxy {
         }
     }
 
-    fn streamhost(&self, flow: &Flow<'_>) -> Result<Element, StanzaError> {
+    fn streamhost(&self, flow: &RoutingState<'_>) -> Result<Element, StanzaError> {
         let (proxy, host) = authorize(flow)?;
         let settings = self.settings.load();
         let address = match settings.address.as_str() {
@@ -41,7 +41,7 @@ impl Proxy {
     }
 
     /// Activates a bytestream and starts relaying between the requester's and the target's connections.
-    fn activate(&self, flow: &Flow<'_>, stream: &str, target: &str) -> Result<(), StanzaError> {
+    fn activate(&self, flow: &RoutingState<'_>, stream: &str, target: &str) -> Result<(), StanzaError> {
         authorize(flow)?;
         let requester = flow.stanza.from.as_ref().ok_or(Condition::BadRequest)?;
         let destination = destination(stream, requester.as_str(), target);
@@ -57,7 +57,7 @@ impl Proxy {
 }
 
 /// Checks that the sender is a registered user of the proxy's host. Returns the proxy's JID and that host.
-fn authorize<'a>(flow: &'a Flow<'_>) -> Result<(&'a Jid, &'a str), StanzaError> {
+fn authorize<'a>(flow: &'a RoutingState<'_>) -> Result<(&'a Jid, &'a str), StanzaError> {
     let proxy = flow.stanza.to.as_ref().ok_or(Condition::BadRequest)?;
     let host = proxy.domain().strip_prefix(Proxy::PREFIX).unwrap_or_default();
     let is_user = flow.sender_session.is_some_and(|session| {
@@ -86,7 +86,7 @@ fn info() -> Element {
 
 #[async_trait]
 impl Service for Proxy {
-    async fn receive(&self, cx: &Context, flow: &mut Flow<'_>) -> Result<(), StanzaError> {
+    async fn receive(&self, cx: &Context, flow: &mut RoutingState<'_>) -> Result<(), StanzaError> {
         match flow.stanza.kind {
             Kind::Iq(IqType::Get | IqType::Set) => {}
             // Drop unsolicited IQ responses (RFC 6120 §8.2.3) and ignore presence.

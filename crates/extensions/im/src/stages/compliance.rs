@@ -14,7 +14,7 @@ use std::{
 use parking_lot::Mutex;
 use protocol::{Child, Jid, Kind, MessageType, PresenceType, Stanza, StanzaError, ns};
 use router::{
-    Account, Content, ContentBarrier, Core, Flow, Hosts, Router, StanzaView, Trust, TrustPolicy, Verdict,
+    Account, Content, ContentBarrier, Core, Hosts, Router, RoutingState, StanzaView, Trust, TrustPolicy, Verdict,
     is_archive_result, stored_bytes,
 };
 use storage::{HostId, LogOwner, Storage, StoredMessage};
@@ -53,7 +53,7 @@ impl ComplianceRecorder {
     }
 
     /// Routing stage that records a local client's message.
-    pub(super) fn archive_sent<'a>(&'a self, router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
+    pub(super) fn archive_sent<'a>(&'a self, router: &'a Arc<Router>, flow: &'a mut RoutingState<'_>) -> Verdict<'a> {
         self.record_sent(router, flow).into()
     }
 
@@ -61,7 +61,7 @@ impl ComplianceRecorder {
     ///
     /// # Errors
     /// Fails if the database write queue is full. A message that cannot be recorded is not sent.
-    fn record_sent(&self, router: &Arc<Router>, flow: &Flow<'_>) -> Result<(), StanzaError> {
+    fn record_sent(&self, router: &Arc<Router>, flow: &RoutingState<'_>) -> Result<(), StanzaError> {
         match flow
             .sender_session
             .and_then(|session| self.hosts.compliance_host_id(session.jid.domain()))
@@ -72,7 +72,11 @@ impl ComplianceRecorder {
     }
 
     /// Routing stage that records a message from outside the host for one of its accounts.
-    pub(super) fn archive_received<'a>(&'a self, router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
+    pub(super) fn archive_received<'a>(
+        &'a self,
+        router: &'a Arc<Router>,
+        flow: &'a mut RoutingState<'_>,
+    ) -> Verdict<'a> {
         match &flow.recipient {
             Some(account) => self.record_received(router, flow, account).into(),
             None => Verdict::Continue,
@@ -80,7 +84,12 @@ impl ComplianceRecorder {
     }
 
     /// Records an inbound message for a local account. See [`Self::record_sent`] for errors.
-    fn record_received(&self, router: &Arc<Router>, flow: &Flow<'_>, account: &Account) -> Result<(), StanzaError> {
+    fn record_received(
+        &self,
+        router: &Arc<Router>,
+        flow: &RoutingState<'_>,
+        account: &Account,
+    ) -> Result<(), StanzaError> {
         let domain = account.jid.domain();
         let message = &flow.stanza;
         let Some((host, from)) = self.hosts.compliance_host_id(domain).zip(message.from.as_ref()) else {
@@ -128,12 +137,16 @@ impl ComplianceRecorder {
     }
 
     /// Routing stage that records a message from outside the host for one of its rooms.
-    pub(super) fn archive_for_room<'a>(&'a self, router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
+    pub(super) fn archive_for_room<'a>(
+        &'a self,
+        router: &'a Arc<Router>,
+        flow: &'a mut RoutingState<'_>,
+    ) -> Verdict<'a> {
         self.record_for_room(router, flow).into()
     }
 
     /// Records an inbound message for a local room. See [`Self::record_sent`] for errors.
-    fn record_for_room(&self, router: &Arc<Router>, flow: &Flow<'_>) -> Result<(), StanzaError> {
+    fn record_for_room(&self, router: &Arc<Router>, flow: &RoutingState<'_>) -> Result<(), StanzaError> {
         let (Kind::Message(_), Some(from), Some(to)) = (flow.stanza.kind, &flow.stanza.from, &flow.stanza.to) else {
             return Ok(());
         };
@@ -152,13 +165,19 @@ impl ComplianceRecorder {
 
     /// Returns whether a recordable message is entering `host` from outside. Messages from the host's own users and
     /// rooms have already been recorded.
-    fn is_entering_host(&self, flow: &Flow<'_>, from: &Jid, host: &str) -> bool {
+    fn is_entering_host(&self, flow: &RoutingState<'_>, from: &Jid, host: &str) -> bool {
         let is_own = from.domain() == host
             || self.trust_policy.is_relay(from) && self.hosts.parent_host(from.domain()) == Some(host);
         !is_own && is_first_hop(flow)
     }
 
-    fn add_record(&self, router: &Arc<Router>, host: HostId, flow: &Flow<'_>, trust: Trust) -> Result<(), StanzaError> {
+    fn add_record(
+        &self,
+        router: &Arc<Router>,
+        host: HostId,
+        flow: &RoutingState<'_>,
+        trust: Trust,
+    ) -> Result<(), StanzaError> {
         let message = &flow.stanza;
         let id = self.storage.log().next_id();
         let stranger = match trust {
@@ -176,7 +195,7 @@ impl ComplianceRecorder {
         flow.keep_commit_on_bounce();
         router.message_log().throttle_sender(flow);
         if stranger.is_some()
-            && let Some(archive) = router.features().ports().archive.as_deref()
+            && let Some(archive) = router.features().providers().archive.as_deref()
         {
             archive.stranger_recorded(&router.context(), host, message);
         }
@@ -230,7 +249,7 @@ impl Replays {
 }
 
 /// Returns whether the message is recordable and this is the first node to handle it.
-fn is_first_hop(flow: &Flow<'_>) -> bool {
+fn is_first_hop(flow: &RoutingState<'_>) -> bool {
     flow.hops == 0 && !flow.local_only() && is_recordable(&flow.stanza)
 }
 

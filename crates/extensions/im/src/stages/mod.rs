@@ -16,7 +16,9 @@ use antispam::{
 use push::{AbsentMembers, Devices, Waker};
 use router::{
     Core, Extensions, Feature,
-    Point::{ClientIq, Deliver, Dispatch, FromClient, FromServer, Message, Presence, Routed, Subscription, ToAccount},
+    PipelinePoint::{
+        ClientIq, Deliver, Dispatch, FromClient, FromServer, Message, Presence, Routed, Subscription, ToAccount,
+    },
     Router, Stage, builtin,
 };
 use storage::{Host, Storage};

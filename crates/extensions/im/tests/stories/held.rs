@@ -10,7 +10,7 @@ use std::sync::{
 use antispam::{Antispam, ReleaseCounts};
 use protocol::{Kind, MessageType, Stanza, StanzaError, ns, xep::delay::Delay};
 use push::Devices;
-use router::{Account, Alert, Context, Feature, Flow, Ports, Service, async_trait};
+use router::{Account, Alert, Context, Feature, Providers, RoutingState, Service, async_trait};
 use storage::{
     PushDevice, PushRegistration,
     StrangerPolicy::{self, Deliver, Hold, HoldRemote, Reject, RejectRemote},
@@ -197,7 +197,7 @@ struct Rooms;
 
 #[async_trait]
 impl Service for Rooms {
-    async fn receive(&self, _: &Context, _: &mut Flow<'_>) -> Result<(), StanzaError> {
+    async fn receive(&self, _: &Context, _: &mut RoutingState<'_>) -> Result<(), StanzaError> {
         Ok(())
     }
 
@@ -269,8 +269,8 @@ impl Feature for PushCounter {
         "waiting"
     }
 
-    fn connect(self: Arc<Self>, ports: &mut Ports) {
-        ports.push = Some(self);
+    fn connect(self: Arc<Self>, providers: &mut Providers) {
+        providers.push = Some(self);
     }
 }
 

@@ -7,7 +7,7 @@ use std::{sync::Arc, time::Duration};
 use parking_lot::Mutex;
 use protocol::Stanza;
 use push::Devices;
-use router::{Account, Alert, ClientInfo, ConflictPolicy, Context, Delivery, DisconnectedStream, Feature, Ports};
+use router::{Account, Alert, ClientInfo, ConflictPolicy, Context, Delivery, DisconnectedStream, Feature, Providers};
 use storage::PushRegistration;
 use testkit::{
     fake_remote_servers::FakeRemoteServers,
@@ -37,8 +37,8 @@ impl Feature for Woken {
         "woken"
     }
 
-    fn connect(self: Arc<Self>, ports: &mut Ports) {
-        ports.push = Some(self);
+    fn connect(self: Arc<Self>, providers: &mut Providers) {
+        providers.push = Some(self);
     }
 }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use im::{PubsubSettings, SearchSettings, Settings};
 use protocol::{Condition, Jid, StanzaError, xep::disco::Item};
-use router::{Context, DomainTaken, Flow, Service, async_trait};
+use router::{Context, DomainTaken, RoutingState, Service, async_trait};
 use testkit::test_router::{Client, Harness, jid};
 use tokio::sync::Semaphore;
 
@@ -15,7 +15,7 @@ struct Echo;
 
 #[async_trait]
 impl Service for Echo {
-    async fn receive(&self, cx: &Context, flow: &mut Flow<'_>) -> Result<(), StanzaError> {
+    async fn receive(&self, cx: &Context, flow: &mut RoutingState<'_>) -> Result<(), StanzaError> {
         let mut stanza = flow.take_stanza();
         std::mem::swap(&mut stanza.from, &mut stanza.to);
         cx.send(stanza).await;
@@ -147,7 +147,7 @@ struct Broken;
 
 #[async_trait]
 impl Service for Broken {
-    async fn receive(&self, _cx: &Context, _flow: &mut Flow<'_>) -> Result<(), StanzaError> {
+    async fn receive(&self, _cx: &Context, _flow: &mut RoutingState<'_>) -> Result<(), StanzaError> {
         panic!("intentional test panic");
     }
 }
@@ -177,7 +177,7 @@ struct Slow(Arc<Semaphore>);
 
 #[async_trait]
 impl Service for Slow {
-    async fn receive(&self, cx: &Context, flow: &mut Flow<'_>) -> Result<(), StanzaError> {
+    async fn receive(&self, cx: &Context, flow: &mut RoutingState<'_>) -> Result<(), StanzaError> {
         if flow.stanza.id.as_deref() == Some("slow") {
             let _turn = self.0.acquire().await.expect("the semaphore is never closed");
         }
@@ -252,7 +252,7 @@ struct Log(tokio::sync::mpsc::UnboundedSender<(Option<Jid>, &'static str)>);
 
 #[async_trait]
 impl Service for Log {
-    async fn receive(&self, _cx: &Context, flow: &mut Flow<'_>) -> Result<(), StanzaError> {
+    async fn receive(&self, _cx: &Context, flow: &mut RoutingState<'_>) -> Result<(), StanzaError> {
         let kind = flow.stanza.kind.type_str().unwrap_or("available");
         self.0
             .send((flow.stanza.to.clone(), kind))

@@ -7,7 +7,7 @@ use std::{fmt::Write as _, sync::Arc};
 use antispam::{Antispam, rtbl};
 use parking_lot::Mutex;
 use protocol::{Condition, Stanza, StanzaError, ns, stream::tree};
-use router::{Context, Flow, Service, async_trait};
+use router::{Context, RoutingState, Service, async_trait};
 use storage::{SharedBlocklist, SharedListState};
 use testkit::test_router::{Client, Harness, jid};
 
@@ -142,7 +142,7 @@ struct Scripted(Mutex<Vec<Option<String>>>);
 
 #[async_trait]
 impl Service for Scripted {
-    async fn receive(&self, _cx: &Context, flow: &mut Flow<'_>) -> Result<(), StanzaError> {
+    async fn receive(&self, _cx: &Context, flow: &mut RoutingState<'_>) -> Result<(), StanzaError> {
         let response = self.0.lock().remove(0).ok_or(Condition::PolicyViolation)?;
         let response: Stanza = flow.stanza.result(tree::parse(response.as_bytes(), "").ok().as_ref());
         flow.send(response);

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use protocol::{Condition, Stanza};
-use router::{Core, Flow, Point, Router, Stage, Verdict};
+use router::{Core, PipelinePoint, Router, RoutingState, Stage, Verdict};
 use testkit::test_router::Harness;
 
 /// A stage that records each stanza's ID and whether it is an error.
@@ -12,14 +12,14 @@ use testkit::test_router::Harness;
 struct Recorder(Mutex<Vec<(String, bool)>>);
 
 impl Recorder {
-    fn record<'a>(&'a self, _router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
+    fn record<'a>(&'a self, _router: &'a Arc<Router>, flow: &'a mut RoutingState<'_>) -> Verdict<'a> {
         let id = flow.stanza.id.as_deref().unwrap_or_default().to_owned();
         self.0.lock().push((id, flow.stanza.kind.is_error()));
         Verdict::Stop
     }
 }
 
-fn decide_by_id<'a>(_router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
+fn decide_by_id<'a>(_router: &'a Arc<Router>, flow: &'a mut RoutingState<'_>) -> Verdict<'a> {
     let id = flow.stanza.id.as_deref().unwrap_or_default().to_owned();
     match id.as_str() {
         "stop" => Verdict::Stop,
@@ -45,8 +45,8 @@ async fn stage_verdict_controls_what_next_stage_sees() {
     let recorder = Arc::new(Recorder::default());
     let mut extensions = im::extensions(&core, Vec::new());
     extensions.stages.extend([
-        Stage::new(Point::Dispatch, decide_by_id),
-        Stage::from_method(Point::Dispatch, &recorder, Recorder::record),
+        Stage::new(PipelinePoint::Dispatch, decide_by_id),
+        Stage::from_method(PipelinePoint::Dispatch, &recorder, Recorder::record),
     ]);
     let router = Router::new(core, extensions);
 

@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use protocol::Stanza;
-use router::{IqSenders, Trust, TrustSettings, UNGUESSABLE_RESOURCE};
+use router::{IqSenders, Trust, TrustSettings, UNGUESSABLE_RESOURCE_FLAG};
 use testkit::{
     fake_remote_servers::FakeRemoteServers,
     test_rooms::{RoomHarness, join},
@@ -193,7 +193,7 @@ async fn iq_senders_property_controls_who_can_query_client() {
     let _others = FakeRemoteServers::attach(&harness.router);
     let mut balcony = harness.online(JULIET).await;
     let mut random = harness.online("juliet@localhost/random").await;
-    random.session.set_flag(UNGUESSABLE_RESOURCE);
+    random.session.set_flag(UNGUESSABLE_RESOURCE_FLAG);
     says(&mut random, ROSALINE, "hi").await;
     balcony.sends("<presence to='shown@elsewhere.example'/>").await;
     // The last column lists the policies that deliver the IQ: `c` (contacts), `u` (usual) and `e` (everybody).

@@ -62,7 +62,7 @@ pub(super) fn forward_rejection(request: &mut RoomRequest<'_>, nick: &str) {
 
     let text = "this occupant only accepts private messages from users they have messaged first";
     let error = match StanzaError::from_stanza(request.stanza).is_some_and(|error| router::is_over_quota(&error)) {
-        true => router::over_quota(),
+        true => router::over_quota_error(),
         false => StanzaError::with_text(Condition::PolicyViolation, text).with_type(ErrorType::Cancel),
     };
     let mut response = Stanza::message(MessageType::Error).from(recipient.occupant_jid.clone());

@@ -7,7 +7,7 @@ use std::sync::{
 
 use muc::Settings;
 use protocol::{Child, Condition, Element, IqType, Jid, Kind, Stanza, StanzaError, ns, xep::forward};
-use router::{Context, Flow, ResponsePermit, Service, async_trait};
+use router::{Context, ResponsePermit, RoutingState, Service, async_trait};
 use testkit::{test_rooms::RoomHarness, test_router::Client};
 use tokio::sync::Notify;
 
@@ -166,7 +166,7 @@ struct SlowServer {
 
 #[async_trait]
 impl Service for SlowServer {
-    async fn receive(&self, _cx: &Context, _flow: &mut Flow<'_>) -> Result<(), StanzaError> {
+    async fn receive(&self, _cx: &Context, _flow: &mut RoutingState<'_>) -> Result<(), StanzaError> {
         self.received.fetch_add(1, Ordering::Relaxed);
         Ok(())
     }

@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use protocol::{Condition, Jid, Stanza, StanzaError};
-use router::{Context, Flow, ResponsePermit, Service, async_trait};
+use router::{Context, ResponsePermit, RoutingState, Service, async_trait};
 use testkit::{
     fake_remote_servers::FakeRemoteServers,
     test_rooms::{RoomHarness, join},
@@ -76,7 +76,7 @@ async fn ghost_is_removed_only_when_probe_bounces() {
         crone.sends(&stanza).await;
         crone.skips();
         let sent = others.take().pop().unwrap();
-        assert!(bounces(&sent, router::in_doubt()).await.is_empty());
+        assert!(bounces(&sent, router::delivery_unknown_error()).await.is_empty());
         probes = bounces(&sent, unavailable()).await;
         assert_eq!(probes.len(), 1, "{stanza}");
         crone.receives_nothing();
@@ -90,7 +90,7 @@ async fn ghost_is_removed_only_when_probe_bounces() {
     crone.receives(&format!("<iq type='error' id='3' from='{NICK}' to='{CRONE}'>*</iq>"));
     // Invitations also come from the room JID, so the ID has to match the probe's.
     assert!(bounces(&probe.clone().id("invitation"), unavailable()).await.is_empty());
-    assert!(bounces(&probe, router::in_doubt()).await.is_empty());
+    assert!(bounces(&probe, router::delivery_unknown_error()).await.is_empty());
     crone.receives_nothing();
 
     bounces(&probe, unavailable()).await;
@@ -103,7 +103,7 @@ struct Busy(Arc<Mutex<()>>);
 
 #[async_trait]
 impl Service for Busy {
-    async fn receive(&self, _cx: &Context, _flow: &mut Flow<'_>) -> Result<(), StanzaError> {
+    async fn receive(&self, _cx: &Context, _flow: &mut RoutingState<'_>) -> Result<(), StanzaError> {
         Ok(())
     }
 

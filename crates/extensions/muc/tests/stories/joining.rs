@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use muc::{CreationPolicy, RoomDefaults, Settings};
 use protocol::{Condition, StanzaError};
-use router::{Context, Flow, Service, async_trait};
+use router::{Context, RoutingState, Service, async_trait};
 use testkit::{
     test_rooms::{RoomHarness, accept_defaults, join},
     test_router::jid,
@@ -468,7 +468,7 @@ struct SinkServer;
 
 #[async_trait]
 impl Service for SinkServer {
-    async fn receive(&self, _cx: &Context, _flow: &mut Flow<'_>) -> Result<(), StanzaError> {
+    async fn receive(&self, _cx: &Context, _flow: &mut RoutingState<'_>) -> Result<(), StanzaError> {
         Ok(())
     }
 }

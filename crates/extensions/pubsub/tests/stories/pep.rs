@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use protocol::{Kind, Stanza, StanzaError, ns};
-use router::{Context, Flow, Service, async_trait};
+use router::{Context, RoutingState, Service, async_trait};
 use storage::{NodeOwner, NodeOwnerId};
 use testkit::{
     pep_interests::{announce_interests, yield_and_settle},
@@ -343,7 +343,7 @@ struct RemoteServer(Arc<Mutex<Vec<Stanza>>>);
 
 #[async_trait]
 impl Service for RemoteServer {
-    async fn receive(&self, _cx: &Context, flow: &mut Flow<'_>) -> Result<(), StanzaError> {
+    async fn receive(&self, _cx: &Context, flow: &mut RoutingState<'_>) -> Result<(), StanzaError> {
         self.0.lock().push(flow.take_stanza());
         Ok(())
     }

@@ -43,7 +43,8 @@ use jiff::Timestamp;
 use parking_lot::Mutex;
 use protocol::Jid;
 use router::{
-    Accounts, ClusterState, Core, Delivery, DeviceState, Directory, JoinedRoom, Router, Session, SessionTable, Tracer,
+    Accounts, ClusterState, Core, Delivery, DeviceState, JoinedRoom, Router, Session, SessionDirectory, SessionTable,
+    Tracer,
 };
 use serde::{Deserialize, Serialize};
 use storage::{Clock, Storage, SystemClock};
@@ -175,7 +176,7 @@ struct Disconnection {
 pub struct Hibernator {
     storage: Storage,
     accounts: Arc<Accounts>,
-    directory: Arc<Directory>,
+    directory: Arc<SessionDirectory>,
     cluster_state: Arc<ClusterState>,
     session_table: Arc<SessionTable>,
     tracer: Arc<Tracer>,

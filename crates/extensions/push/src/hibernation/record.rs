@@ -18,7 +18,8 @@ use base::limits::{Batcher, Batches, Bound, Limit, Permit, Unit};
 use jiff::Timestamp;
 use parking_lot::Mutex;
 use router::{
-    Account, ClientInfo, Core, Directory, HibernatedStream, Router, Session, SessionEntry, SessionSnapshot, frame,
+    Account, ClientInfo, Core, HibernatedStream, Router, Session, SessionDirectory, SessionEntry, SessionSnapshot,
+    frame,
 };
 use serde::{Deserialize, Serialize};
 use storage::{Clock, HibernationChange, LogId, PersistedSession, Storage, StorageError, SystemClock, WakeProgress};
@@ -183,7 +184,7 @@ fn record_key(session: &Session) -> Option<PersistedSession> {
 /// Reads and writes the records of sessions that can hibernate.
 pub struct Records {
     storage: Storage,
-    directory: Arc<Directory>,
+    directory: Arc<SessionDirectory>,
     /// This node's key in the cluster registry. If unset, records are stored under the empty key.
     node_key: OnceLock<String>,
     writes: Batcher<Write>,

@@ -8,7 +8,7 @@
 use std::mem;
 
 use protocol::{Element, Jid, Kind, MessageType, PresenceType, Stanza, ns};
-use router::{Session, is_stranger_from_other_domain};
+use router::{Session, is_cross_domain_stranger};
 
 use super::{JoinedRooms, hibernation_state, rooms::RoomTracker};
 
@@ -57,7 +57,7 @@ impl RoomTracker {
     fn disclosed_stranger(&self, x: &Element, session: &Session) -> Option<Jid> {
         let real_jid = x.find("item", ns::MUC_USER)?.get("jid");
         let user: Jid = real_jid.filter(|jid| jid.len() <= MAX_JID_BYTES)?.parse().ok()?;
-        is_stranger_from_other_domain(self.trust_policy.trust(&session.account, &user), &user, &session.jid)
+        is_cross_domain_stranger(self.trust_policy.trust(&session.account, &user), &user, &session.jid)
             .then(|| user.to_bare())
     }
 }

@@ -412,7 +412,7 @@ impl HibernationTask {
 
         if self.presence_due.take_if(|due| *due <= Instant::now()).is_some()
             && let Some(presence) = session.presence()
-            && let Some(feature) = router.features().ports().presence_handler(PresenceType::Available)
+            && let Some(feature) = router.features().providers().presence_handler(PresenceType::Available)
         {
             let cx = router.context_for(Some(session.account.jid.clone()));
             // This presence has already been accepted once, so the result can be ignored.

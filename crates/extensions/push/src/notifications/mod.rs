@@ -14,8 +14,8 @@ use protocol::{
     xep::push_notifications::{PRIORITY, PushRequest, Summary},
 };
 use router::{
-    Account, Alert, Context, Disco, Feature, IqPayload, IqResult, Ports, Request, Session, Step, To, Xep, async_trait,
-    errors,
+    Account, Alert, Context, Disco, Feature, IqPayload, IqResult, IqTarget, Providers, Request, Session, Step, Xep,
+    async_trait, errors,
 };
 use storage::{PushDevice, PushRegistration, PushRegistrationId, StorageError};
 
@@ -81,8 +81,8 @@ impl Feature for Notifications {
 
     fn iq_payloads(&self) -> &'static [IqPayload] {
         &[
-            (To::OwnAccount, "enable", ns::PUSH),
-            (To::OwnAccount, "disable", ns::PUSH),
+            (IqTarget::OwnAccount, "enable", ns::PUSH),
+            (IqTarget::OwnAccount, "disable", ns::PUSH),
         ]
     }
 
@@ -114,7 +114,7 @@ impl Feature for Notifications {
         Ok(None)
     }
 
-    async fn node_message(&self, cx: &Context, account: &Arc<Account>, stanza: Stanza) {
+    async fn on_peer_message(&self, cx: &Context, account: &Arc<Account>, stanza: Stanza) {
         let router = cx.router();
         Devices::from_router(router)
             .absent_members
@@ -140,8 +140,8 @@ impl Feature for Notifications {
         }
     }
 
-    fn connect(self: Arc<Self>, ports: &mut Ports) {
-        ports.push = Some(self);
+    fn connect(self: Arc<Self>, providers: &mut Providers) {
+        providers.push = Some(self);
     }
 }
 

@@ -107,7 +107,7 @@ impl Waker {
             return;
         }
         let cx = router.context();
-        if let Some(push) = &router.features().ports().push {
+        if let Some(push) = &router.features().providers().push {
             push.wake_devices(&cx, account, devices, alert);
         }
     }

@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use protocol::{Jid, Stanza, xep::carbons::Carbon};
 use router::{
-    Account, DeliveryObserver, Flow, Router, SessionEntry, Step, Verdict, read_stored, should_copy, should_store,
+    Account, DeliveryObserver, Router, RoutingState, SessionEntry, Step, Verdict, read_stored, should_carbon_copy,
+    should_store,
 };
 use storage::{LogDirection, LogId, PushRegistration};
 
@@ -35,7 +36,7 @@ impl DeliveryObserver for WakeObserver {
 impl Waker {
     /// A stage in the message routing pipeline. Attaches an observer that will wake the recipient's devices if the
     /// message does not reach their sessions.
-    pub fn select_devices<'a>(&'a self, router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
+    pub fn select_devices<'a>(&'a self, router: &'a Arc<Router>, flow: &'a mut RoutingState<'_>) -> Verdict<'a> {
         if let (Some(account), Some(to)) = (&flow.recipient, flow.addressee()) {
             flow.observer = self.devices_to_wake(router, flow, account, to);
         }
@@ -46,7 +47,7 @@ impl Waker {
     fn devices_to_wake(
         &self,
         router: &Router,
-        flow: &Flow<'_>,
+        flow: &RoutingState<'_>,
         account: &Account,
         to: &Jid,
     ) -> Option<Box<dyn DeliveryObserver>> {
@@ -59,7 +60,7 @@ impl Waker {
         }
 
         let alert = self.build_alert(account, None, &flow.stanza)?;
-        if !should_copy(&flow.stanza, Carbon::Received) && self.session_table.is_bound(to) {
+        if !should_carbon_copy(&flow.stanza, Carbon::Received) && self.session_table.is_bound(to) {
             // The message targets a single client, as a private room message does. Other sessions either get their own
             // copy or need none, so wake only offline devices that will find it in the archive.
             let is_archived = router
@@ -124,7 +125,7 @@ impl Waker {
     }
 
     /// Records in the delivery trace why a stored message did not trigger a notification.
-    pub(crate) fn trace_no_push(&self, flow: &Flow<'_>, account: &Account) {
+    pub(crate) fn trace_no_push(&self, flow: &RoutingState<'_>, account: &Account) {
         if flow.observer.is_none() && flow.hops == 0 {
             let has_no_devices = account.push_devices(|_| true).is_empty();
             let step = if has_no_devices {

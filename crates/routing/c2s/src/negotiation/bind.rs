@@ -86,7 +86,7 @@ impl Negotiation {
         match self.with_admission(LoginStep::Bind, binding).await {
             Err(error) if error.condition == Condition::NotAuthorized => Err(stale_login_error().into()),
             Ok(session) if requested.is_none() => {
-                session.set_flag(router::UNGUESSABLE_RESOURCE);
+                session.set_flag(router::UNGUESSABLE_RESOURCE_FLAG);
                 Ok(Ok(session))
             }
             result => Ok(result),

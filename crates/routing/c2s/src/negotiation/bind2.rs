@@ -36,7 +36,7 @@ impl Negotiation {
             Err(error) => return Ok((Element::new("failed", ns::BIND2).child(error.to_element()), None)),
         };
         if client_id.is_none_or(|id| id.len() >= MIN_RANDOM_ID_BYTES) {
-            session.set_flag(router::UNGUESSABLE_RESOURCE);
+            session.set_flag(router::UNGUESSABLE_RESOURCE_FLAG);
         }
         let mut bound = BoundStream::new(&self.server, session);
         let mut reply = Element::new("bound", ns::BIND2);

@@ -20,7 +20,7 @@ use protocol::{Jid, Stanza, ns};
 use smallvec::SmallVec;
 use storage::LogId;
 
-use crate::{Flow, should_store};
+use crate::{RoutingState, should_store};
 
 /// Capacity of each table. At least this many messages are tracked, and at most twice as many.
 const TABLE_CAPACITY: usize = 2000;
@@ -59,7 +59,7 @@ impl DuplicateTracker {
     ///
     /// A message that comes directly from a local client is never a copy. Unless a room relayed it, a message also
     /// needs an `id` attribute for its copies to be recognized.
-    pub(super) fn fingerprint(&self, flow: &Flow<'_>, to: &Jid) -> Option<u64> {
+    pub(super) fn fingerprint(&self, flow: &RoutingState<'_>, to: &Jid) -> Option<u64> {
         let message = &flow.stanza;
         let is_relayed = (flow.sender_session.is_none() || flow.is_multicast_copy) && flow.hops == 0 && !to.is_bare();
         if !is_relayed || !(message.id.is_some() || is_relayed_by_room(message)) || !should_store(message) {
@@ -92,7 +92,7 @@ impl DuplicateTracker {
     }
 
     /// Records the first copy of a message, along with its row and the sessions that it reached.
-    pub(super) fn add_first<'a>(&self, flow: &Flow<'_>, row: LogId, reached: impl Iterator<Item = &'a Jid>) {
+    pub(super) fn add_first<'a>(&self, flow: &RoutingState<'_>, row: LogId, reached: impl Iterator<Item = &'a Jid>) {
         let (Some(fingerprint), Some(to)) = (flow.fingerprint, &flow.stanza.to) else {
             return;
         };

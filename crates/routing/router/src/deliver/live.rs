@@ -15,7 +15,7 @@ use super::{
     recipients::{Recipients, Route},
 };
 use crate::{
-    Account, Delivery, FilterResult, Flow, Router, Session, SessionEntry, Step, carbons::CarbonRecipients,
+    Account, Delivery, FilterResult, Router, RoutingState, Session, SessionEntry, Step, carbons::CarbonRecipients,
     message_rules::should_store, message_store, peers::Entries,
 };
 
@@ -25,7 +25,7 @@ pub(super) enum DeliveryOutcome {
     Done,
     /// No session accepted the message, but it is stored as this row.
     StoredOnly(LogId),
-    /// The message was neither accepted nor stored. The caller can still access it in `Flow::stanza`.
+    /// The message was neither accepted nor stored. The caller can still access it in `RoutingState::stanza`.
     Undelivered,
 }
 
@@ -55,7 +55,7 @@ impl MessageDelivery {
     pub(super) fn deliver_live(
         &self,
         router: &Arc<Router>,
-        flow: &mut Flow<'_>,
+        flow: &mut RoutingState<'_>,
         account: &Arc<Account>,
         to: &Jid,
         mut recipients: Recipients,
@@ -146,7 +146,7 @@ impl MessageDelivery {
     pub(super) fn deliver_duplicate(
         &self,
         router: &Arc<Router>,
-        flow: &mut Flow<'_>,
+        flow: &mut RoutingState<'_>,
         account: &Account,
         to: &Jid,
     ) -> bool {
@@ -188,7 +188,7 @@ impl MessageDelivery {
     fn send_to_recipients(
         &self,
         router: &Arc<Router>,
-        flow: &mut Flow<'_>,
+        flow: &mut RoutingState<'_>,
         account: &Account,
         id: MessageId,
         recipients: &Recipients,
@@ -201,7 +201,7 @@ impl MessageDelivery {
                 account.in_flight().give_back(row, session.generation);
             }
         };
-        let push = |flow: &mut Flow<'_>, session: &Arc<Session>, stanza| {
+        let push = |flow: &mut RoutingState<'_>, session: &Arc<Session>, stanza| {
             let delivery = self
                 .admission
                 .mark_stranger(session, self.tracer.with_trace(session, id.delivery(stanza), trace));
@@ -246,7 +246,7 @@ impl MessageDelivery {
     fn send_to_remote(
         &self,
         account: &Account,
-        flow: &mut Flow<'_>,
+        flow: &mut RoutingState<'_>,
         log_id: Option<LogId>,
         recipients: &Recipients,
     ) -> Acceptance {

@@ -7,9 +7,9 @@ use smallvec::SmallVec;
 
 use super::MessageDelivery;
 use crate::{
-    FilterResult, Flow, Router,
+    FilterResult, Router, RoutingState,
     carbons::{self, CarbonRecipients},
-    message_rules::is_carbon_or_result,
+    message_rules::is_carbon_or_query_result,
     peers::Entries,
     session_directory::Sessions,
 };
@@ -38,7 +38,7 @@ pub(super) enum Route {
 impl MessageDelivery {
     /// Determines a message's route. In a cluster, the lookup is retried once if it finds no session, because a session
     /// that is moving between nodes can briefly be missing from both the local and the remote session table.
-    pub(super) fn find_route(&self, flow: &Flow<'_>, to: &Jid) -> Route {
+    pub(super) fn find_route(&self, flow: &RoutingState<'_>, to: &Jid) -> Route {
         match self.find_route_once(flow, to) {
             Route::Sessions(recipients) => Route::Sessions(recipients),
             other if self.cluster_state.is_standalone() => other,
@@ -46,7 +46,7 @@ impl MessageDelivery {
         }
     }
 
-    fn find_route_once(&self, flow: &Flow<'_>, to: &Jid) -> Route {
+    fn find_route_once(&self, flow: &RoutingState<'_>, to: &Jid) -> Route {
         let sessions = self.directory.sessions(to.bare_str());
         let mut entries = self.session_table.reachable_sessions(flow, to.bare_str());
         // A moving session can briefly be in both tables. Prefer the local inbox, which forwards to the new node.
@@ -76,7 +76,7 @@ fn choose_route(stanza: &Stanza, to: &Jid, sessions: &Sessions, entries: &Entrie
         recipients.remote.push(entry.clone());
         return Route::Sessions(recipients);
     }
-    if is_carbon_or_result(stanza) {
+    if is_carbon_or_query_result(stanza) {
         // Carbons and query results are only meaningful to the client they were addressed to.
         return Route::Drop;
     }
@@ -131,7 +131,7 @@ impl Recipients {
     }
 
     /// Adds the carbon recipients. A rerouted message has none, because its carbons went out on the first attempt.
-    fn add_carbons(&mut self, flow: &Flow<'_>, to: &Jid, sessions: &Sessions, entries: &Entries) {
+    fn add_carbons(&mut self, flow: &RoutingState<'_>, to: &Jid, sessions: &Sessions, entries: &Entries) {
         let is_only_session = sessions.len() + entries.len() < 2;
         let addressed = self.local.first().filter(|session| session.jid == *to);
         if is_only_session

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use protocol::{Jid, Kind, PresenceType, Stanza};
 
 use super::frame::{self, Frame, MAX_JIDS_PER_FRAME};
-use crate::{Account, Flow, Forwarder, Router, presence};
+use crate::{Account, Forwarder, Router, RoutingState, presence};
 
 impl Router {
     /// Sends presence to many JIDs. Each peer with matching sessions receives one copy along with the recipient list.
@@ -25,7 +25,7 @@ impl Router {
 
     /// Sends presence to sessions on this node only.
     pub(crate) async fn route_locally(self: &Arc<Self>, stanza: Stanza) {
-        let mut flow = Flow::new(stanza, None);
+        let mut flow = RoutingState::new(stanza, None);
         flow.local_only = true;
         let outcome = presence::route_inbound(self, &mut flow).await;
         self.finish(flow, outcome).await;

@@ -9,7 +9,7 @@ use storage::{LogId, Storage};
 
 use super::{frame::MessageOutcome, log_barrier::LogCompletion};
 use crate::{
-    Accounts, ClusterState, Delivery, Directory, Flow, Session, SessionEntry,
+    Accounts, ClusterState, Delivery, RoutingState, Session, SessionDirectory, SessionEntry,
     carbons::targets,
     peers::frame::{self, Frame},
 };
@@ -18,7 +18,7 @@ use crate::{
 pub struct Forwarder {
     pub(super) storage: Storage,
     pub(super) accounts: Arc<Accounts>,
-    pub(super) directory: Arc<Directory>,
+    pub(super) directory: Arc<SessionDirectory>,
     pub(super) cluster_state: Arc<ClusterState>,
     pub(super) log_completion: LogCompletion,
 }
@@ -27,7 +27,7 @@ impl Forwarder {
     pub(crate) fn new(
         storage: &Storage,
         accounts: &Arc<Accounts>,
-        directory: &Arc<Directory>,
+        directory: &Arc<SessionDirectory>,
         cluster_state: &Arc<ClusterState>,
     ) -> Self {
         Self {
@@ -43,7 +43,7 @@ impl Forwarder {
     /// row waiting in the log that must be delivered first. Returns `false` if the node is dead or too far behind.
     pub(crate) fn send_to_node(
         &self,
-        flow: &Flow<'_>,
+        flow: &RoutingState<'_>,
         log_id: Option<LogId>,
         preceding_row: Option<LogId>,
         node: u64,
@@ -64,7 +64,7 @@ impl Forwarder {
 
     /// Sends a frame carrying the flow's stanza, throttling the sender's stream if the peer is slow. Returns `false` if
     /// the peer is dead or too far behind.
-    pub(crate) fn send_frame(&self, flow: &Flow<'_>, node: u64, frame: &Frame<'_>) -> bool {
+    pub(crate) fn send_frame(&self, flow: &RoutingState<'_>, node: u64, frame: &Frame<'_>) -> bool {
         let sent = self.cluster_state.peers().send(node, frame::encode(frame));
         if let (Ok(pause), Some(sender)) = (&sent, flow.sender_session) {
             sender.throttle(*pause);
@@ -82,7 +82,7 @@ impl Forwarder {
         let Err(rejected) = session.inbox.push(delivery) else {
             return;
         };
-        let flow = Flow::new(*rejected.into_delivery().stanza, None);
+        let flow = RoutingState::new(*rejected.into_delivery().stanza, None);
         let _guard = self.cluster_state.routing_guard(session.jid.bare_str());
         let entry = self.cluster_state.remote_sessions.find(&session.jid);
         let is_sent = entry

@@ -82,7 +82,7 @@ pub(crate) use remote_sessions::{Entries, RemoteSessions};
 pub(crate) use requests::register_rpc;
 pub use services::MAX_SERVICE_MESSAGE;
 pub use transfer::{
-    DetachResult, DetachedStream, SessionSnapshot, Streams, TransferError, TransferredSession, Transfers,
+    DetachResult, DetachedStream, SessionSnapshot, SessionTransfers, Streams, TransferError, TransferredSession,
 };
 
 /// The cluster operations that the router depends on. An instance covers a single membership: a node that rejoins gets
@@ -178,7 +178,7 @@ pub enum PublishError {
 }
 
 /// Controls whether a standalone node is active. Used by a node that belongs in a cluster but has not joined yet.
-pub trait ActivityGate: Send + Sync + 'static {
+pub trait StandaloneFence: Send + Sync + 'static {
     /// Returns whether the node is active. See [`Peers::is_active`].
     fn is_open(&self) -> bool;
 
@@ -186,14 +186,14 @@ pub trait ActivityGate: Send + Sync + 'static {
     fn opened(&self) -> BoxFuture<()>;
 }
 
-/// The `Peers` implementation for a standalone node. Always active, unless it has an [`ActivityGate`].
+/// The `Peers` implementation for a standalone node. Always active, unless it has a [`StandaloneFence`].
 #[derive(Default)]
-pub struct Standalone(Option<Arc<dyn ActivityGate>>);
+pub struct Standalone(Option<Arc<dyn StandaloneFence>>);
 
 impl Standalone {
     /// Creates an instance that is only active while `gate` is open.
     #[must_use]
-    pub fn with_gate(gate: Arc<dyn ActivityGate>) -> Self {
+    pub fn with_gate(gate: Arc<dyn StandaloneFence>) -> Self {
         Self(Some(gate))
     }
 }

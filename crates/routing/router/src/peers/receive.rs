@@ -17,8 +17,8 @@ use super::{
     frame::{self, Frame, MessageOutcome},
 };
 use crate::{
-    Account, Accounts, Admission, ClusterState, Core, DeviceHooks, Directory, Features, Flow, Forwarder, InboxEntry,
-    Replayer, Router, Services, Tracer, Transfers,
+    Account, Accounts, Admission, ClusterState, Core, DeviceHooks, Features, Forwarder, InboxEntry, Replayer, Router,
+    RoutingState, Services, SessionDirectory, SessionTransfers, Tracer,
     correspondents::{self, CorrespondentLog},
     presence,
 };
@@ -150,7 +150,7 @@ pub(crate) struct Inbound {
     pub(super) storage: Storage,
     pub(super) services: Arc<Services>,
     accounts: Arc<Accounts>,
-    directory: Arc<Directory>,
+    directory: Arc<SessionDirectory>,
     pub(super) cluster_state: Arc<ClusterState>,
     pub(super) forwarder: Arc<Forwarder>,
     pub(super) tracer: Arc<Tracer>,
@@ -159,7 +159,7 @@ pub(crate) struct Inbound {
     pub(super) replayer: Arc<Replayer>,
     features: Arc<Features>,
     pub(super) device_hooks: Arc<dyn DeviceHooks>,
-    pub(super) transfers: Arc<Transfers>,
+    pub(super) transfers: Arc<SessionTransfers>,
 }
 
 impl Inbound {
@@ -170,7 +170,7 @@ impl Inbound {
         replayer: &Arc<Replayer>,
         features: &Arc<Features>,
         device_hooks: &Arc<dyn DeviceHooks>,
-        transfers: &Arc<Transfers>,
+        transfers: &Arc<SessionTransfers>,
     ) -> Self {
         Self {
             storage: core.storage.clone(),
@@ -235,7 +235,7 @@ impl Inbound {
                 .set_announced_unavailable(from, node, is_sender_unavailable);
         }
         for to in to.iter().filter_map(|to| to.parse::<Jid>().ok()) {
-            let mut flow = Flow::new(stanza.clone().to(to), None);
+            let mut flow = RoutingState::new(stanza.clone().to(to), None);
             flow.local_only = true;
             // The sender's own node has already reported any error.
             let _ = presence::route_inbound(router, &mut flow).await;
@@ -284,7 +284,7 @@ impl Inbound {
                 continue;
             };
             if session.account.profile(&self.storage).await.is_ok() {
-                feature.node_message(&cx, &session.account, stanza.clone()).await;
+                feature.on_peer_message(&cx, &session.account, stanza.clone()).await;
             }
         }
     }

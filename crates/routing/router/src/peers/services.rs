@@ -61,7 +61,7 @@ impl Context {
 impl Inbound {
     pub(super) async fn on_service_message(&self, router: &Arc<Router>, node: u64, service: &str, message: Bytes) {
         if let Some(service) = self.connected_service(service) {
-            service.node_message(&router.context(), node, message).await;
+            service.on_peer_message(&router.context(), node, message).await;
         }
     }
 
@@ -94,7 +94,7 @@ impl Inbound {
 }
 
 impl Forwarder {
-    /// Sends a message to [`Service::node_message`] of the same service on a peer.
+    /// Sends a message to [`Service::on_peer_message`] of the same service on a peer.
     ///
     /// Returns `false` if the peer is dead or too far behind, or the message is too large. If delivery fails later, the
     /// message is returned through [`Service::messages_undelivered`].

@@ -45,8 +45,8 @@ use storage::Storage;
 
 use super::{SessionEntry, transfer_in::IncomingTransfers, transfer_out::OutgoingTransfers};
 use crate::{
-    BoxFuture, ClusterState, Core, Delivery, DeviceHooks, Directory, Features, Forwarder, JoinedRoom, Replayer, Resync,
-    Session, SessionTable,
+    BoxFuture, ClusterState, Core, Delivery, DeviceHooks, Features, Forwarder, JoinedRoom, Replayer, Resync, Session,
+    SessionDirectory, SessionTable,
 };
 
 /// This node's resumable client streams. Implemented by the crate that owns the streams.
@@ -118,9 +118,9 @@ pub struct SessionSnapshot {
 }
 
 /// Moves sessions between nodes.
-pub struct Transfers {
+pub struct SessionTransfers {
     pub(super) storage: Storage,
-    pub(super) directory: Arc<Directory>,
+    pub(super) directory: Arc<SessionDirectory>,
     pub(super) cluster_state: Arc<ClusterState>,
     pub(super) session_table: Arc<SessionTable>,
     pub(super) resync: Arc<Resync>,
@@ -137,7 +137,7 @@ pub struct Transfers {
     pub(super) inbox_stanzas: usize,
 }
 
-impl Transfers {
+impl SessionTransfers {
     pub(crate) fn new(
         core: &Core,
         replayer: &Arc<Replayer>,

@@ -11,9 +11,9 @@ use protocol::Jid;
 use storage::LogId;
 
 use super::frame::{self, Frame, MessageOutcome, Target};
-use crate::{Account, InboxEntry, Router, Session, Transfers, inbox};
+use crate::{Account, InboxEntry, Router, Session, SessionTransfers, inbox};
 
-impl Transfers {
+impl SessionTransfers {
     /// Records that `node` will send no more stanzas here for a transferred session.
     pub(super) fn on_flushed(&self, router: &Arc<Router>, node: u64, full_jid: &str, generation: u64) {
         let Ok(full_jid) = full_jid.parse::<Jid>() else { return };

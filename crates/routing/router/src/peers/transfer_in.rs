@@ -16,7 +16,7 @@ use super::{
     transfer::{TransferError, TransferReply, TransferredSession},
 };
 use crate::{
-    Account, ClientInfo, Inbox, InboxEntry, Router, Session, Transfers,
+    Account, ClientInfo, Inbox, InboxEntry, Router, Session, SessionTransfers,
     inbox::{self, RemainingMessages},
 };
 
@@ -47,7 +47,7 @@ impl IncomingTransfers {
     }
 }
 
-impl Transfers {
+impl SessionTransfers {
     /// Transfers a session from a peer because its client is resuming the stream here. `request` identifies the stream
     /// and is encoded by [`Streams`](super::Streams). Returns the session and its encoded stream state.
     ///

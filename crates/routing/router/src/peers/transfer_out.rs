@@ -16,7 +16,7 @@ use super::{
     SessionEntry, frame,
     transfer::{DetachResult, DetachedStream, TransferReply, TransferredSession},
 };
-use crate::{Delivery, InboxEvent, Router, Session, Transfers};
+use crate::{Delivery, InboxEvent, Router, Session, SessionTransfers};
 
 /// Time allowed for the new node to assume ownership. Longer than that node's own timeout, so it only expires if the
 /// node has failed.
@@ -91,7 +91,7 @@ impl OutgoingTransfers {
     }
 }
 
-impl Transfers {
+impl SessionTransfers {
     /// Returns whether the session with this full JID is being transferred to a peer.
     #[must_use]
     pub fn is_transferring(&self, full_jid: &Jid) -> bool {

@@ -7,7 +7,8 @@ use storage::{AccountAccess, AccountId, Invalidation, Storage, StorageError};
 
 use super::{ResyncHandler, StaleSet};
 use crate::{
-    AccessControl, Account, Context, Directory, Session, database_timeout::with_database_timeout, peers::frame::Frame,
+    AccessControl, Account, Context, Session, SessionDirectory, database_timeout::with_database_timeout,
+    peers::frame::Frame,
 };
 
 /// Flag set on a session that was closed because its access was revoked.
@@ -136,7 +137,7 @@ async fn recheck(storage: &Storage, session: &Session) -> Result<(), StorageErro
 }
 
 /// Closes the sessions of a deleted account whose name now belongs to `account`, without waiting for the next poll.
-pub(crate) fn close_deleted_account_sessions(directory: &Directory, account: &Account) {
+pub(crate) fn close_deleted_account_sessions(directory: &SessionDirectory, account: &Account) {
     for session in directory.sessions(account.jid.as_str()) {
         if session.account.id != account.id {
             Revocation::Deleted.close(&session);

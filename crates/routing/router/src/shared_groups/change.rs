@@ -8,15 +8,15 @@ use std::{
 
 use protocol::Jid;
 
-use super::index::{IndexedGroup, SharingIndex};
+use super::index::{IndexedGroup, SharedGroupIndex};
 
 /// The difference between two versions of the shared group index.
 #[derive(Debug)]
-pub struct SharingChange {
+pub struct SharedGroupChange {
     /// Index before the change.
-    pub before: Arc<SharingIndex>,
+    pub before: Arc<SharedGroupIndex>,
     /// Index after the change.
-    pub after: Arc<SharingIndex>,
+    pub after: Arc<SharedGroupIndex>,
     /// Accounts that were added to a group, removed from one, or renamed.
     changed_members: HashSet<Jid>,
     /// Groups that were created, deleted or renamed, or whose visibility changed.
@@ -34,8 +34,8 @@ pub enum AffectedContacts<'a> {
     All,
 }
 
-impl SharingChange {
-    pub(super) fn between(before: Arc<SharingIndex>, after: Arc<SharingIndex>) -> Self {
+impl SharedGroupChange {
+    pub(super) fn between(before: Arc<SharedGroupIndex>, after: Arc<SharedGroupIndex>) -> Self {
         let mut groups: BTreeMap<i64, [Option<&IndexedGroup>; 2]> = BTreeMap::new();
         for (side, index) in [&before, &after].into_iter().enumerate() {
             for group in index.groups() {
@@ -75,7 +75,7 @@ impl SharingChange {
         if self.before.fingerprint(account) == self.after.fingerprint(account) {
             return AffectedContacts::None;
         }
-        let has_changed_group = |index: &SharingIndex| {
+        let has_changed_group = |index: &SharedGroupIndex| {
             let mut numbers = index.relevant_groups(account).into_iter();
             numbers.any(|number| self.changed_groups.contains(&number))
         };

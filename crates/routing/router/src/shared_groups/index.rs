@@ -17,7 +17,7 @@ use super::MAX_SHARED_CONTACTS;
 
 /// An immutable snapshot of all groups that appear in rosters.
 #[derive(Debug, Default)]
-pub struct SharingIndex {
+pub struct SharedGroupIndex {
     version: i64,
     groups: Vec<IndexedGroup>,
     /// Each account's groups, as positions in `groups`.
@@ -68,7 +68,7 @@ pub struct SharedRoster {
     pub fingerprint: u64,
 }
 
-impl SharingIndex {
+impl SharedGroupIndex {
     /// Returns the ID and version of each indexed group, for [`storage::Groups::shared_snapshot`].
     pub(crate) fn group_versions(&self) -> HashSet<(AccountGroupId, i64)> {
         self.groups.iter().map(|group| (group.id, group.version)).collect()

@@ -13,8 +13,8 @@ use arc_swap::ArcSwap;
 use protocol::Jid;
 use storage::StorageError;
 
-pub use change::{AffectedContacts, SharingChange};
-pub use index::{SharedRoster, SharedSubscription, SharingIndex};
+pub use change::{AffectedContacts, SharedGroupChange};
+pub use index::{SharedGroupIndex, SharedRoster, SharedSubscription};
 
 use crate::{Router, SessionTable};
 
@@ -27,14 +27,14 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// The shared groups of all hosts.
 #[derive(Debug)]
-pub struct Sharing {
+pub struct SharedGroupState {
     session_table: Arc<SessionTable>,
-    index: ArcSwap<SharingIndex>,
+    index: ArcSwap<SharedGroupIndex>,
     /// Serializes refreshes, so that each change is announced once and in order.
     refresh_lock: tokio::sync::Mutex<()>,
 }
 
-impl Sharing {
+impl SharedGroupState {
     pub(crate) fn new(session_table: Arc<SessionTable>) -> Self {
         Self {
             session_table,
@@ -49,19 +49,19 @@ impl Sharing {
         self.current().sees(viewer, other) && !self.session_table.is_guest(viewer)
     }
 
-    pub(crate) fn current(&self) -> arc_swap::Guard<Arc<SharingIndex>> {
+    pub(crate) fn current(&self) -> arc_swap::Guard<Arc<SharedGroupIndex>> {
         self.index.load()
     }
 
     /// Returns the current shared group index.
     #[must_use]
-    pub fn index(&self) -> Arc<SharingIndex> {
+    pub fn index(&self) -> Arc<SharedGroupIndex> {
         self.index.load_full()
     }
 
     /// Returns the accounts, online on any node, that have `account` in their rosters through a shared group.
     #[must_use]
-    pub(crate) fn shared_watchers(&self, index: &SharingIndex, account: &Jid) -> Vec<Jid> {
+    pub(crate) fn shared_watchers(&self, index: &SharedGroupIndex, account: &Jid) -> Vec<Jid> {
         let mut watchers: Vec<Jid> = index
             .group_watchers(account)
             .into_iter()
@@ -78,7 +78,7 @@ impl Sharing {
 
     /// Returns the accounts, online on any node, that `account` has in its roster through a shared group.
     #[must_use]
-    pub(crate) fn shared_contacts(&self, index: &SharingIndex, account: &Jid) -> Vec<Jid> {
+    pub(crate) fn shared_contacts(&self, index: &SharedGroupIndex, account: &Jid) -> Vec<Jid> {
         let mut contacts: Vec<Jid> = index
             .visible_accounts(account)
             .into_iter()
@@ -113,7 +113,7 @@ impl Router {
         let after = Arc::new(base.updated(groups.shared_snapshot(&base.group_versions()).await?));
         self.sharing.index.store(after.clone());
 
-        let change = SharingChange::between(before, after);
+        let change = SharedGroupChange::between(before, after);
         let cx = self.context();
         for feature in self.features().iter() {
             feature.sharing_changed(&cx, &change).await;

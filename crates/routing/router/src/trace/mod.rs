@@ -26,13 +26,14 @@ use protocol::{Child, Jid, Kind, MessageType, Stanza, StanzaError, ns, xep::carb
 use storage::{LogId, Storage, trace_hash};
 
 use crate::{
-    Account, Accounts, Delivery, Directory, Flow, Hosts, Services, Session, TrustPolicy, message_rules::is_invitation,
+    Account, Accounts, Delivery, Hosts, RoutingState, Services, Session, SessionDirectory, TrustPolicy,
+    message_rules::is_invitation,
 };
 use buffers::{Buffers, Partition};
 pub(crate) use buffers::{HOURLY_QUOTA_LIMIT, WRITE_BUFFER_LIMIT};
 pub use gaps::{GapCause, TraceGap};
 pub(crate) use search::register_rpc;
-pub use search::{FoundMessage, FoundStep, TraceQuery, TraceSearch, TraceSearchResult};
+pub use search::{TraceQuery, TraceSearch, TraceSearchResult, TracedMessage, TracedStep};
 pub use step::Step;
 use step::{MessageKey, StepDetails};
 use writer::Writer;
@@ -81,7 +82,7 @@ pub struct Tracer {
     hosts: Arc<Hosts>,
     services: Arc<Services>,
     accounts: Arc<Accounts>,
-    directory: Arc<Directory>,
+    directory: Arc<SessionDirectory>,
     trust_policy: Arc<TrustPolicy>,
     buffers: Buffers,
     writer: tokio::sync::Mutex<Writer>,
@@ -93,7 +94,7 @@ impl Tracer {
         hosts: &Arc<Hosts>,
         services: &Arc<Services>,
         accounts: &Arc<Accounts>,
-        directory: &Arc<Directory>,
+        directory: &Arc<SessionDirectory>,
         trust_policy: &Arc<TrustPolicy>,
         settings: TraceSettings,
     ) -> Self {
@@ -212,7 +213,7 @@ impl Tracer {
     }
 
     /// Records the first step for a stanza that enters the router.
-    pub(crate) fn begin_trace(&self, flow: &mut Flow<'_>) {
+    pub(crate) fn begin_trace(&self, flow: &mut RoutingState<'_>) {
         let stanza = &flow.stanza;
         if self.is_local_fan_out(stanza) {
             return;
@@ -241,7 +242,7 @@ impl Tracer {
 
     /// Chooses the partition again for a message whose sender was presumed to be a stranger, now that the recipient's
     /// contacts are loaded.
-    pub(crate) fn reclassify_trace(&self, flow: &mut Flow<'_>) {
+    pub(crate) fn reclassify_trace(&self, flow: &mut RoutingState<'_>) {
         if matches!(flow.trace, Some(Trace(Some(key))) if key.partition == Partition::Strangers) {
             flow.trace = Some(self.build_trace(&flow.stanza, None));
         }
@@ -264,7 +265,7 @@ impl Tracer {
     }
 
     /// Records a step for a stanza that is being routed.
-    pub fn trace_flow(&self, flow: &Flow<'_>, step: Step) {
+    pub fn trace_flow(&self, flow: &RoutingState<'_>, step: Step) {
         self.trace_step(
             flow.trace.unwrap_or_else(|| self.trace_for_message(&flow.stanza)),
             step,

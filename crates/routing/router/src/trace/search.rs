@@ -50,7 +50,7 @@ pub struct TraceQuery {
 #[derive(Debug, Clone, Default)]
 pub struct TraceSearchResult {
     /// The matching messages, oldest first.
-    pub messages: Vec<FoundMessage>,
+    pub messages: Vec<TracedMessage>,
     /// Periods in which steps for these JIDs may be missing.
     pub gaps: Vec<TraceGap>,
     /// Whether messages or steps were omitted because there were too many.
@@ -61,7 +61,7 @@ pub struct TraceSearchResult {
 
 /// One message's delivery trace.
 #[derive(Debug, Clone)]
-pub struct FoundMessage {
+pub struct TracedMessage {
     /// The sender's index in [`TraceQuery::parties`].
     pub sender: usize,
     /// The message's `id` attribute, possibly truncated, if known.
@@ -69,12 +69,12 @@ pub struct FoundMessage {
     /// Whether several messages share the same `id` or have none, in which case their steps may be mixed up.
     pub is_ambiguous: bool,
     /// The steps in order. Never empty.
-    pub steps: Vec<FoundStep>,
+    pub steps: Vec<TracedStep>,
 }
 
 /// One step in a delivery trace. Its strings contain only printable characters and may be empty.
 #[derive(Debug, Clone)]
-pub struct FoundStep {
+pub struct TracedStep {
     /// When the step happened.
     pub at: Timestamp,
     /// The kind of step.
@@ -99,7 +99,7 @@ base::rpc::requests! {
 }
 
 /// Steps grouped by sender index and `id` hash.
-type StepsByMessage = HashMap<(usize, [u8; 4]), Vec<FoundStep>>;
+type StepsByMessage = HashMap<(usize, [u8; 4]), Vec<TracedStep>>;
 
 /// Searches the delivery traces of all nodes.
 pub struct TraceSearch {
@@ -201,7 +201,7 @@ impl TraceSearch {
                 let steps = steps.filter(|(_, step)| step.at >= since && !erased.contains(step));
                 for (sender, step) in steps.take(MAX_READ_STEPS - count) {
                     let message_steps = found.entry((sender, step.message.id)).or_default();
-                    message_steps.extend(FoundStep::from_encoded(&step));
+                    message_steps.extend(TracedStep::from_encoded(&step));
                     count += 1;
                 }
             }
@@ -211,7 +211,7 @@ impl TraceSearch {
     }
 }
 
-impl FoundStep {
+impl TracedStep {
     fn from_encoded(encoded: &EncodedStep<'_>) -> Option<Self> {
         let [resource, software, detail] = encoded.texts.map(printable);
         Some(Self {
@@ -232,7 +232,7 @@ fn printable(text: &[u8]) -> String {
 }
 
 /// Splits the steps that share a message key into messages. There are several if the sender reuses or omits the `id`.
-fn split_into_messages(sender: usize, mut steps: Vec<FoundStep>) -> Vec<FoundMessage> {
+fn split_into_messages(sender: usize, mut steps: Vec<TracedStep>) -> Vec<TracedMessage> {
     // If there are only errors and archive fetches, they refer to a message from before the search period, or to one
     // that is not traced, such as a chat state.
     if (steps.iter()).all(|step| matches!(step.step, Step::ErrorReturned | Step::Fetched)) {
@@ -242,7 +242,7 @@ fn split_into_messages(sender: usize, mut steps: Vec<FoundStep>) -> Vec<FoundMes
     steps.sort_by_key(|step| step.at);
     // The trace of a local room's fan-out starts at the distribution step.
     let has_first = steps.iter().any(|step| step.step.is_first());
-    let is_start = |step: &FoundStep| step.step.is_first() || !has_first && step.step == Step::Distributed;
+    let is_start = |step: &TracedStep| step.step.is_first() || !has_first && step.step == Step::Distributed;
     let (mut first_steps, others): (Vec<_>, Vec<_>) = steps.into_iter().partition(is_start);
     // Collapse the copies that a room sends to each device.
     first_steps.dedup_by(|next, first| {
@@ -251,7 +251,7 @@ fn split_into_messages(sender: usize, mut steps: Vec<FoundStep>) -> Vec<FoundMes
 
     let is_ambiguous = first_steps.len() > 1;
     let starts: Vec<Timestamp> = first_steps.iter().map(|first| first.at).collect();
-    let message = |mut first: Option<FoundStep>| FoundMessage {
+    let message = |mut first: Option<TracedStep>| TracedMessage {
         sender,
         id: match &mut first {
             Some(step) if has_first && !step.detail.is_empty() => Some(std::mem::take(&mut step.detail)),
@@ -276,7 +276,7 @@ fn split_into_messages(sender: usize, mut steps: Vec<FoundStep>) -> Vec<FoundMes
 
 /// Clears the resource on a trace's first step, unless the message came from a local client. For other senders, the
 /// field holds the recipient's resource, which is only recorded to distinguish per-device copies.
-fn without_addressed_device(mut first: FoundStep) -> FoundStep {
+fn without_addressed_device(mut first: TracedStep) -> TracedStep {
     if first.step != Step::FromClient {
         first.resource.clear();
     }
@@ -284,7 +284,7 @@ fn without_addressed_device(mut first: FoundStep) -> FoundStep {
 }
 
 /// Returns whether `message` is waiting for the step `next`. Relies on devices and servers receiving messages in order.
-fn awaits_step(message: &FoundMessage, next: &FoundStep) -> bool {
+fn awaits_step(message: &TracedMessage, next: &TracedStep) -> bool {
     let predecessors = match next.step {
         Step::Sent | Step::SentAsCarbon => &[
             Step::StoredOffline,
@@ -307,7 +307,7 @@ fn awaits_step(message: &FoundMessage, next: &FoundStep) -> bool {
         .rev()
         .take(MAX_STEPS)
         .filter(|found| !is_push(found.step));
-    let is_same_device = |found: &&FoundStep| found.resource == next.resource;
+    let is_same_device = |found: &&TracedStep| found.resource == next.resource;
     // A stored message goes to whichever device comes first.
     let last = match next.step {
         Step::Sent | Step::SentAsCarbon => steps.next(),
@@ -318,7 +318,7 @@ fn awaits_step(message: &FoundMessage, next: &FoundStep) -> bool {
 
 /// Truncates the result to the messages closest to `near`, sorted oldest first. Returns whether any messages or steps
 /// were dropped.
-fn keep_nearest(messages: &mut Vec<FoundMessage>, near: Timestamp) -> bool {
+fn keep_nearest(messages: &mut Vec<TracedMessage>, near: Timestamp) -> bool {
     let has_more = messages.len() > MAX_MESSAGES || messages.iter().any(|message| message.steps.len() > MAX_STEPS);
     // Rank room fan-out last, so that a busy room cannot crowd out the user's own messages.
     messages.sort_by_key(|message| {

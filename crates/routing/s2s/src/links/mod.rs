@@ -73,7 +73,7 @@ pub(crate) struct QueuedStanza {
     /// Whether the stanza was already written once to a stream that then failed.
     is_resend: bool,
     /// Whether the stanza results from a sender's action, as opposed to being requested by its recipient; see
-    /// [`router::Flow::initiator`].
+    /// [`router::RoutingState::initiator`].
     pub(crate) has_initiator: bool,
     memory_permit: Option<Permit<String>>,
 }

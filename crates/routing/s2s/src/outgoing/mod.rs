@@ -72,7 +72,7 @@ pub(crate) async fn run(server: Arc<Server>, link: Arc<Link>) {
 
         let unconfirmed = stream.serve(&server, &link, &closing).await;
         link.queue.put_back(unconfirmed.not_sent);
-        let error = router::in_doubt();
+        let error = router::delivery_unknown_error();
         for queued in unconfirmed.in_doubt {
             server.router.return_to_sender(&queued.stanza, &error).await;
         }

@@ -59,9 +59,9 @@ impl RetainedStanzas {
     pub(super) fn release(&mut self, unsent_bytes: usize, may_be_rejected: bool) {
         while let Some(oldest) = self.stanzas.front() {
             let newer_bytes = self.bytes - oldest.bytes;
-            let is_in_doubt =
+            let is_delivery_unknown =
                 may_be_rejected && oldest.bytes > SAFE_STANZA_BYTES && oldest.sent_at.elapsed() < REJECTION_WINDOW;
-            if newer_bytes < unsent_bytes || is_in_doubt && newer_bytes < MAX_RETAINED_BYTES {
+            if newer_bytes < unsent_bytes || is_delivery_unknown && newer_bytes < MAX_RETAINED_BYTES {
                 break;
             }
             self.bytes = newer_bytes;

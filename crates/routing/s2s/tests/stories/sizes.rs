@@ -127,7 +127,7 @@ async fn unacked_stanza_bounces_as_in_doubt() {
     expect_ids(&mut peer, &["a"]).await;
     drop(peer);
     ann.waits_for_stanza().await;
-    assert!(router::is_in_doubt(
+    assert!(router::is_delivery_unknown(
         &StanzaError::from_stanza(&ann.next_stanza().unwrap()).unwrap()
     ));
 }

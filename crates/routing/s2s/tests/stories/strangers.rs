@@ -6,7 +6,7 @@ use std::sync::{
 };
 
 use protocol::StanzaError;
-use router::{Context, Flow, Service, async_trait};
+use router::{Context, RoutingState, Service, async_trait};
 use testkit::test_router::Harness;
 
 /// A stand-in for all remote servers that counts rate limit errors.
@@ -15,7 +15,7 @@ struct RejectionCounter(AtomicUsize);
 
 #[async_trait]
 impl Service for RejectionCounter {
-    async fn receive(&self, _cx: &Context, flow: &mut Flow<'_>) -> Result<(), StanzaError> {
+    async fn receive(&self, _cx: &Context, flow: &mut RoutingState<'_>) -> Result<(), StanzaError> {
         let text = StanzaError::from_stanza(&flow.stanza).and_then(|error| error.text);
         let is_rejection = text.is_some_and(|text| text.contains("sending too much to users"));
         self.0.fetch_add(is_rejection.into(), Ordering::Relaxed);

@@ -6,12 +6,12 @@ use base::rpc::RpcError;
 use bytes::Bytes;
 use cluster::{Claims, DirectoryWriter, Fence, InsertError, Membership, NodeId};
 use protocol::Jid;
-use router::{ActivityGate, BoxFuture, Peers, PublishError, SessionEntry};
+use router::{BoxFuture, Peers, PublishError, SessionEntry, StandaloneFence};
 use tokio::runtime::Handle;
 
 use super::entry::{self, EntryValue};
 
-/// Adapts the cluster fence to the router's [`ActivityGate`] while a node is standalone or has not joined yet.
+/// Adapts the cluster fence to the router's [`StandaloneFence`] while a node is standalone or has not joined yet.
 pub(super) struct FenceGate(pub(super) Arc<Fence>);
 
 /// Implements [`Peers`] for a member of the cluster.
@@ -25,7 +25,7 @@ pub(super) struct ClusterPeers {
 /// Maximum time a closing session waits for its directory entry to be removed.
 const WITHDRAW_TIMEOUT: Duration = Duration::from_secs(1);
 
-impl ActivityGate for FenceGate {
+impl StandaloneFence for FenceGate {
     fn is_open(&self) -> bool {
         self.0.is_open()
     }

@@ -17,7 +17,7 @@ pub(super) struct BatchExecutor {
     multi_row: MultiRowStatements,
     /// Whether a failed attempt may have committed anyway, without being replicated. If so, the next transaction
     /// explicitly waits for the standbys (see `Transaction::replication_barrier`).
-    is_in_doubt: bool,
+    is_delivery_unknown: bool,
     /// Set when importing old messages. The search indexes have already moved past their IDs, so each write makes
     /// indexing resume from this ID.
     reindex_from: Option<LogId>,
@@ -27,7 +27,7 @@ impl BatchExecutor {
     pub(super) fn new(db: Db) -> Self {
         Self {
             multi_row: MultiRowStatements::new(),
-            is_in_doubt: false,
+            is_delivery_unknown: false,
             reindex_from: None,
             db,
         }
@@ -67,7 +67,7 @@ impl BatchExecutor {
             .is_err_and(|error| error.is_broken_connection() && !error.is_contention())
         {
             // The connection was probably lost while it was idle.
-            self.is_in_doubt = true;
+            self.is_delivery_unknown = true;
             result = self.try_write(messages, events, updates).await;
         }
 
@@ -81,8 +81,8 @@ impl BatchExecutor {
         }
 
         match &result {
-            Ok(()) => self.is_in_doubt = false,
-            Err(error) => self.is_in_doubt |= error.is_transient() && !error.is_contention(),
+            Ok(()) => self.is_delivery_unknown = false,
+            Err(error) => self.is_delivery_unknown |= error.is_transient() && !error.is_contention(),
         }
         self.db.stats.record("message log commit", started);
         // Remember the last archived message, so that its loss in a database failover can be detected.
@@ -100,7 +100,7 @@ impl BatchExecutor {
         events: &[NewEvent],
         updates: &DeferredUpdates,
     ) -> Result<(), StorageError> {
-        if !events.is_empty() || self.is_in_doubt || self.reindex_from.is_some() {
+        if !events.is_empty() || self.is_delivery_unknown || self.reindex_from.is_some() {
             return self.write_transaction(messages, events, updates).await;
         }
         if messages.is_empty()
@@ -169,7 +169,7 @@ impl BatchExecutor {
         if let Some(first) = self.reindex_from {
             tx.reindex_from(first).await?;
         }
-        if self.is_in_doubt {
+        if self.is_delivery_unknown {
             tx.replication_barrier().await?;
         }
         tx.commit().await

@@ -6,7 +6,7 @@ use base::rpc::RpcError;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use protocol::StanzaError;
-use router::{Context, Flow, Service, async_trait};
+use router::{Context, RoutingState, Service, async_trait};
 use serde::{Deserialize, Serialize};
 use testkit::test_cluster::ClusterHarness;
 
@@ -52,7 +52,7 @@ impl RecordingService {
 
 #[async_trait]
 impl Service for RecordingService {
-    async fn receive(&self, _cx: &Context, _flow: &mut Flow<'_>) -> Result<(), StanzaError> {
+    async fn receive(&self, _cx: &Context, _flow: &mut RoutingState<'_>) -> Result<(), StanzaError> {
         Ok(())
     }
 
@@ -60,7 +60,7 @@ impl Service for RecordingService {
         "notes"
     }
 
-    async fn node_message(&self, _cx: &Context, node: u64, message: Bytes) {
+    async fn on_peer_message(&self, _cx: &Context, node: u64, message: Bytes) {
         self.0.lock().push(format!("{node}: {}", text(&message)));
     }
 

@@ -1,7 +1,7 @@
 //! Trust levels and quotas for stanzas that arrive on a node other than the recipient's.
 
 use protocol::{Condition, StanzaError};
-use router::{Trust, UNGUESSABLE_RESOURCE};
+use router::{Trust, UNGUESSABLE_RESOURCE_FLAG};
 use testkit::{fake_remote_servers::FakeRemoteServers, test_cluster::ClusterHarness, test_router::jid};
 
 const JULIET: &str = "juliet@localhost/balcony";
@@ -32,7 +32,7 @@ async fn flood_via_another_node_does_not_close_session() {
     let cluster = ClusterHarness::open(2).await;
     let others = FakeRemoteServers::attach(&cluster.harness(2).router);
     let mut juliet = cluster.harness(2).online(JULIET).await;
-    juliet.session.set_flag(UNGUESSABLE_RESOURCE);
+    juliet.session.set_flag(UNGUESSABLE_RESOURCE_FLAG);
     cluster.settle().await;
     let head = format!("from='spam@junk.example' to='{JULIET}'");
     let padding = "x".repeat(120_000);

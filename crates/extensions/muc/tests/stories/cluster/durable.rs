@@ -7,7 +7,7 @@ use std::{sync::Arc, time::Duration};
 use muc::{Rooms, RoomsFeature, Settings};
 use parking_lot::Mutex;
 use protocol::{Condition, Jid, Stanza, StanzaError, ns};
-use router::{Context, Feature, Flow, Service, async_trait};
+use router::{Context, Feature, RoutingState, Service, async_trait};
 use storage::{OccupantsChange, RoomAffiliation, RoomId};
 use testkit::{
     fake_remote_servers::FakeRemoteServers,
@@ -223,7 +223,7 @@ struct Unreachable(Mutex<Vec<String>>);
 
 #[async_trait]
 impl Service for Unreachable {
-    async fn receive(&self, _: &Context, _: &mut Flow<'_>) -> Result<(), StanzaError> {
+    async fn receive(&self, _: &Context, _: &mut RoutingState<'_>) -> Result<(), StanzaError> {
         Ok(())
     }
 

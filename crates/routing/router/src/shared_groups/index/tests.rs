@@ -14,8 +14,8 @@ fn group(number: i64, shown_to: ShownTo, viewers: &[i64], members: &[&str]) -> S
     }
 }
 
-fn index(groups: Vec<SharedGroup>) -> SharingIndex {
-    SharingIndex::default().updated(SharedGroups {
+fn index(groups: Vec<SharedGroup>) -> SharedGroupIndex {
+    SharedGroupIndex::default().updated(SharedGroups {
         version: 7,
         groups,
         names: HashMap::new(),
@@ -138,7 +138,7 @@ fn next_random(seed: &mut u64, below: u64) -> u64 {
 fn every_changed_subscription_is_reported_as_affected() {
     use std::sync::Arc;
 
-    use crate::shared_groups::{AffectedContacts, SharingChange};
+    use crate::shared_groups::{AffectedContacts, SharedGroupChange};
 
     const USERS: [&str; 6] = ["a", "b", "c", "d", "e", "f"];
     let mut seed = 1;
@@ -181,7 +181,7 @@ fn every_changed_subscription_is_reported_as_affected() {
                 group.version = version;
             }
         }
-        let change = SharingChange::between(before, Arc::new(index(groups.clone())));
+        let change = SharedGroupChange::between(before, Arc::new(index(groups.clone())));
         for one in USERS.map(jid) {
             let affected = change.affected_contacts(&one);
             partial_updates += u32::from(matches!(affected, AffectedContacts::Only(_)));
@@ -214,7 +214,7 @@ fn unchanged_groups_keep_members_and_names() {
             .map(|local| (format!("{local}@verona"), local.to_uppercase()))
             .collect()
     };
-    let before = SharingIndex::default().updated(SharedGroups {
+    let before = SharedGroupIndex::default().updated(SharedGroups {
         version: 2,
         groups: vec![
             group(1, ShownTo::Host, &[], &["a", "b"]),
