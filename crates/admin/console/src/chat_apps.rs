@@ -48,7 +48,7 @@ impl Platform {
         }
     }
 
-    /// Returns whether this is a mobile platform, where apps can open invitations. Few desktop apps can.
+    /// Returns whether this is a mobile platform, where apps can open invitation links. Few desktop apps can.
     pub(crate) fn is_phone(self) -> bool {
         matches!(self, Self::Android | Self::Ios)
     }

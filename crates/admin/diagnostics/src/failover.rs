@@ -5,7 +5,7 @@ use storage::{FailoverRisk, Options, Storage};
 
 use crate::Finding;
 
-const SUBJECT: StaticText = StaticText("failover");
+const CHECK_NAME: StaticText = StaticText("failover");
 
 pub(super) async fn check(options: &Options) -> Vec<Finding> {
     if options.addresses().len() < 2 {
@@ -13,7 +13,7 @@ pub(super) async fn check(options: &Options) -> Vec<Finding> {
     }
     match Storage::inspect_standbys(options).await {
         Ok(risks) if risks.is_empty() => vec![Finding::ok(
-            SUBJECT,
+            CHECK_NAME,
             text!("all database servers accept connections from this node"),
         )],
         Ok(risks) => risks.iter().map(finding).collect(),
@@ -40,5 +40,5 @@ pub(super) fn finding(risk: &FailoverRisk) -> Finding {
             ),
         ),
     };
-    Finding::warning(SUBJECT, message, advice)
+    Finding::warning(CHECK_NAME, message, advice)
 }

@@ -28,7 +28,7 @@ pub use setup::{ApplyOutcome, Setup, SetupInfo, SetupToken};
 
 /// Limits that this crate enforces.
 pub const LIMITS: &[&base::limits::Limit] = &[
-    &console::SSO_CALLBACKS,
+    &console::SSO_CALLBACK_LIMIT,
     &self_service::RESET_REQUESTS,
     &self_service::RESET_MAILS,
     &self_service::CONFIRMATION_MAILS,

@@ -112,7 +112,7 @@ impl<K: Serialize> Claims<K> {
     /// timeout of 5 s.
     ///
     /// # Errors
-    /// Fails if the claim is not confirmed in time. Should it be committed later, the key is released within a minute,
+    /// Fails if the claim is not confirmed in time. If it commits later, the key is released within a minute,
     /// or when this node next claims it.
     pub async fn claim(&self, key: &K) -> Result<ClaimOutcome, ProposeError> {
         claim(Arc::clone(&self.claims), encode(key)).await
@@ -164,7 +164,7 @@ impl Claim {
     /// Waits until the claim becomes invalid. The holder must then stop acting on the key and drop the claim promptly,
     /// since this node cannot reclaim the key until it does.
     ///
-    /// If the node was fenced only briefly, the claim becomes valid again when the [fence](crate::Fence) reopens. No
+    /// If the node was fenced only briefly, the claim becomes valid again when the [fence](crate::Fence) is lifted. No
     /// other node has owned the key in that case, so the holder may continue.
     #[crate::boxed]
     pub async fn lost(&self) {
@@ -235,7 +235,7 @@ impl Inner {
                     period,
                     reservation,
                 };
-                // This node may have been cut off in the meantime.
+                // This node may have been fenced in the meantime.
                 let is_valid = claim.is_valid();
                 return is_valid
                     .then_some(ClaimOutcome::Acquired(claim))

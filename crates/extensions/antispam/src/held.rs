@@ -17,7 +17,7 @@ use router::{
 };
 use storage::{HELD_RETENTION_DAYS, HeldMessage, HeldMessageSource, HeldSender, Storage, StorageError, StrangerPolicy};
 
-use crate::{MissingAccounts, SenderStats};
+use crate::{NonexistentAccounts, SenderStats};
 
 /// Minimum bytes charged per message, so that the quotas also bound the message count.
 const MIN_COST: usize = 8 * 1024;
@@ -50,7 +50,7 @@ pub(crate) const QUOTA: Limit = Limit {
     when_exceeded: "The message is rejected.",
 };
 
-pub(crate) const WRITES: Limit = Limit {
+pub(crate) const WRITE_LIMIT: Limit = Limit {
     name: "held_writes",
     subject: "Concurrent writes of held messages from strangers",
     unit: Unit::Count,
@@ -86,7 +86,7 @@ pub struct Quarantine {
     senders: Arc<SenderStats>,
     /// Per-origin permits that keep a flood from monopolizing the database.
     writes: Budget<String>,
-    missing_accounts: MissingAccounts<Usage>,
+    missing_accounts: NonexistentAccounts<Usage>,
 }
 
 impl Quarantine {
@@ -100,8 +100,8 @@ impl Quarantine {
             trust_policy: core.trust_policy.clone(),
             tracer: core.tracer.clone(),
             senders: senders.clone(),
-            writes: Budget::new(&WRITES, MAX_WRITES, 1),
-            missing_accounts: MissingAccounts::default(),
+            writes: Budget::new(&WRITE_LIMIT, MAX_WRITES, 1),
+            missing_accounts: NonexistentAccounts::default(),
         }
     }
 
@@ -121,9 +121,15 @@ impl Quarantine {
         Ok(())
     }
 
-    /// Charges a message to a nonexistent account's quotas, so that the sender sees the same errors as from
+    /// Simulates the quotas for a nonexistent recipient to prevent account enumeration: the sender sees the same errors
+    /// as from
     /// [`Self::hold`].
-    pub(crate) fn hold_for_missing_account(&self, to: &Jid, author: &Jid, message: &Stanza) -> Result<(), StanzaError> {
+    pub(crate) fn hold_for_nonexistent_account(
+        &self,
+        to: &Jid,
+        author: &Jid,
+        message: &Stanza,
+    ) -> Result<(), StanzaError> {
         let from = self.message_source(author);
         let (_, cost) = serialize_with_cost(message);
         let parties = [
@@ -187,7 +193,8 @@ impl Quarantine {
             class_quota
         };
         let is_full = |index: usize, quota: usize| usage[index] + cost > quota as u64;
-        // Only the first two quotas count as a violation by this sender. Other senders may have filled the shared ones.
+        // Only exceeding the sender or origin quota counts as a violation by this sender. Other senders may have filled
+        // the shared ones.
         if is_full(0, sender_quota) || is_full(1, origin_quota) {
             self.senders.record_violation(author, &QUOTA);
         } else if !is_full(2, class_quota) && !is_full(3, total_quota) {
@@ -242,19 +249,19 @@ impl Quarantine {
     }
 
     /// Routing stage that releases a stranger's held messages once the user makes that stranger a contact, for example
-    /// by writing to them.
+    /// by messaging them.
     pub fn release_for_contacts<'a>(&'a self, router: &'a Arc<Router>, flow: &'a mut RoutingState<'_>) -> Verdict<'a> {
         let (Some(sender), true) = (flow.sender_session, flow.may_add_contact) else {
             return Verdict::Continue;
         };
         Verdict::wait(async move {
-            self.review_held(router, &sender.account).await;
+            self.recheck_held(router, &sender.account).await;
             Ok(true)
         })
     }
 
     /// Releases messages from senders who have become contacts, and notifies the user of the rest if a notice is due.
-    pub(crate) async fn review_held(&self, router: &Arc<Router>, account: &Account) {
+    pub(crate) async fn recheck_held(&self, router: &Arc<Router>, account: &Account) {
         let review = async {
             let senders = with_database_timeout(self.storage.held_messages().senders(account.id)).await?;
             for sender in &senders {

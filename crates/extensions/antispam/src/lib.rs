@@ -23,7 +23,7 @@ use router::{AbuseControl, Account, Core, Router};
 
 pub use blocklist::{BlockRule, RemovalCounts, ServerBlocklist, rtbl};
 pub use held::{Quarantine, ReleaseCounts};
-pub use missing_accounts::MissingAccounts;
+pub use missing_accounts::NonexistentAccounts;
 pub use new_accounts::NewAccountQuotas;
 pub use remote_strangers::RemoteStrangerLimiter;
 pub use senders::{SenderCounts, SenderKind, SenderList, SenderStats, Suspicion};
@@ -36,7 +36,7 @@ pub const LIMITS: &[&Limit] = &[
     &remote_strangers::PRESENCE,
     &senders::LOG_LINES,
     &held::QUOTA,
-    &held::WRITES,
+    &held::WRITE_LIMIT,
     &missing_accounts::MEMORY,
     &new_accounts::RECIPIENTS,
     &new_accounts::ROOMS,
@@ -112,7 +112,7 @@ impl AbuseControl for Antispam {
 
     async fn review_withheld_messages(&self, router: &Arc<Router>, account: &Account) {
         if self.quarantine.may_have_held(account) {
-            self.quarantine.review_held(router, account).await;
+            self.quarantine.recheck_held(router, account).await;
         }
     }
 }

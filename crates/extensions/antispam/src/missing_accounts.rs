@@ -26,9 +26,9 @@ pub(crate) const MEMORY: Limit = Limit {
 /// Tracks one kind of quota for nonexistent accounts. Holds the usage `T` for each bare JID, and the estimated size of
 /// the table in bytes.
 #[derive(Default)]
-pub struct MissingAccounts<T>(Mutex<(HashMap<Jid, T>, usize)>);
+pub struct NonexistentAccounts<T>(Mutex<(HashMap<Jid, T>, usize)>);
 
-impl<T: Default> MissingAccounts<T> {
+impl<T: Default> NonexistentAccounts<T> {
     /// Charges a stanza from `sender` against the quota of `account`. The closure updates the account's usage and
     /// returns whether the quota had room, which is also this method's result.
     pub fn try_charge(&self, account: &Jid, sender: &Jid, charge: impl FnOnce(&mut T) -> bool) -> bool {

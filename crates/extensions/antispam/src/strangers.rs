@@ -276,7 +276,7 @@ impl StrangerFilter {
             Some(account) if account.is_anonymous => Err(contacts_only_error()),
             Some(account) => self.quarantine.hold(router, account, author, &message).await,
             None => (message.to.as_ref()).map_or(Ok(()), |to| {
-                self.quarantine.hold_for_missing_account(to, author, &message)
+                self.quarantine.hold_for_nonexistent_account(to, author, &message)
             }),
         }
     }

@@ -248,7 +248,7 @@ impl Room {
     /// Waits while this node is fenced off from the cluster, then returns whether it still owns the room.
     async fn wait_until_active(&mut self) -> bool {
         if !self.claim.is_valid() {
-            self.cx.until_active().await;
+            self.cx.wait_until_active().await;
             self.start_grace_period();
         }
         self.claim.is_valid()

@@ -1,6 +1,6 @@
 //! Personal Eventing Protocol (XEP-0163).
 //!
-//! Every account has its own nodes. Contacts whose clients advertise interest are notified of new items without
+//! Every account has its own PubSub nodes. Contacts whose clients advertise interest are notified of new items without
 //! subscribing explicitly.
 
 use std::{
@@ -38,7 +38,7 @@ use crate::{
 /// Bytes charged against the sender's rate limit for each account notified.
 const RECIPIENT_COST: usize = 16;
 
-/// How long a login waits for the account's nodes to be prepared before proceeding anyway.
+/// How long a login waits for legacy data to be migrated to PEP and the avatar hash cached before proceeding anyway.
 const PREPARE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The router feature that provides PEP for every account and a PubSub service for every host.
@@ -178,7 +178,8 @@ impl Pubsub {
         }
     }
 
-    /// Merges a client's bookmark list (XEP-0048) with any group room changes made since the client read it.
+    /// Merges a client's bookmark list (XEP-0048) with any changes made to the automatic bookmarks for the account's
+    /// groups since the client read it.
     ///
     /// # Errors
     /// Fails if the database is unavailable.
@@ -256,7 +257,7 @@ impl Pubsub {
     }
 }
 
-/// Forwards a client's write to its own PEP nodes to the account's *writer*, the one cluster node that executes such
+/// Forwards an owner's PEP write to the account's *writer*, the one cluster node that executes such
 /// writes. Returns `false` if the write must be handled locally.
 async fn forward_to_writer(request: &Request, account: &Account) -> Result<bool, StanzaError> {
     if request.to != IqTarget::OwnAccount {
@@ -424,7 +425,7 @@ impl Feature for Pubsub {
     }
 
     /// Adds the avatar hash to outgoing presence, and turns submitted subscription approval forms into PubSub requests.
-    /// These forms come from the account's own JID, so clients submit them to that JID.
+    /// The server sends these forms from the account's bare JID, so the submission is self-addressed.
     fn filter(&self, _side: Side, phase: Phase, flow: &mut RoutingState<'_>) -> FilterResult {
         let Some(account) = flow.sender_session.map(|sender| &sender.account.jid) else {
             return FilterResult::Continue;
@@ -436,8 +437,8 @@ impl Feature for Pubsub {
             return FilterResult::Continue;
         }
 
-        let is_to_itself = flow.stanza.to.as_ref().is_none_or(|to| to == account);
-        if !is_to_itself {
+        let is_self_addressed = flow.stanza.to.as_ref().is_none_or(|to| to == account);
+        if !is_self_addressed {
             return FilterResult::Continue;
         }
         let Some(approval) = approval::parse_response(&flow.stanza) else {
@@ -494,8 +495,8 @@ impl Feature for Pubsub {
                 if is_watcher || account.can_see_presence(bare_jid) =>
             {
                 let is_new = clients.add(&account.jid, client, capabilities.clone());
-                // Query only contacts who can see the account's presence. Querying anyone else, such as a room
-                // occupant, would reveal that the account is online.
+                // Send capability queries only to contacts who can see the account's presence. Querying anyone else,
+                // such as a room occupant, would reveal that the account is online.
                 if is_new && is_watcher {
                     last_items::send_to_remote(&self.engine, cx, &account.jid, client, capabilities);
                 }

@@ -17,7 +17,7 @@ pub(crate) async fn wait_until_unfenced(server: &Arc<Server>, session: &Session)
     let is_active = tokio::select! {
         biased;
         () = closed => false,
-        () = server.router.until_active() => true,
+        () = server.router.wait_until_active() => true,
     };
     // Polling `closed` may have consumed inbox notifications, so signal the inbox again.
     session.inbox.notify();

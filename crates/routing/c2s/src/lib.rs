@@ -45,7 +45,7 @@ pub use settings::Settings;
 
 use negotiation::Negotiation;
 use pending_logins::PendingLogins;
-use resume::Resumptions;
+use resume::ResumptionRegistry;
 
 /// Limits that this crate enforces.
 pub const LIMITS: &[&base::limits::Limit] = &[
@@ -80,7 +80,7 @@ pub struct Server {
     authenticator: Authenticator,
     tls: TlsServer,
     settings: Arc<ArcSwap<Settings>>,
-    resumptions: Resumptions,
+    resumptions: ResumptionRegistry,
     /// Each account's rate limiter state, saved when a connection closes so that a client cannot reset its limit by
     /// reconnecting.
     account_rates: KeyedRate<storage::AccountId>,
@@ -108,7 +108,7 @@ impl Server {
             authenticator,
             tls,
             settings,
-            resumptions: Resumptions::default(),
+            resumptions: ResumptionRegistry::default(),
             account_rates: KeyedRate::new(&session::INBOUND_RATE),
             pending_logins: Arc::default(),
             admission: admission::Admission::new(move || storage.is_congested()),

@@ -39,8 +39,8 @@ const MAX_ENDED_STREAMS: usize = 1000;
 
 /// Registry of resumable streams by ID, and of recently ended streams.
 #[derive(Default)]
-pub(crate) struct Resumptions {
-    streams: Mutex<HashMap<String, Arc<Resumption>>>,
+pub(crate) struct ResumptionRegistry {
+    streams: Mutex<HashMap<String, Arc<ResumeHandle>>>,
     ended: Mutex<VecDeque<EndedStream>>,
 }
 
@@ -53,7 +53,7 @@ struct EndedStream {
 }
 
 /// Handle through which a new connection can claim a resumable stream.
-pub(crate) struct Resumption {
+pub(crate) struct ResumeHandle {
     /// 128 random bits, disclosed only to the client.
     pub(crate) id: String,
     pub(crate) session: Arc<Session>,
@@ -76,22 +76,22 @@ impl ResumeRequest {
     }
 }
 
-impl Resumption {
+impl ResumeHandle {
     /// Takes the pending request, unless the requester has given up.
     pub(crate) fn take_resume_request(&self) -> Option<ResumeRequest> {
         self.resume_request.lock().take().filter(ResumeRequest::is_waiting)
     }
 }
 
-impl Resumptions {
+impl ResumptionRegistry {
     /// Registers a resumable stream under a new ID.
-    pub(crate) fn register(&self, session: &Arc<Session>) -> Arc<Resumption> {
+    pub(crate) fn register(&self, session: &Arc<Session>) -> Arc<ResumeHandle> {
         self.insert(random_id(), session)
     }
 
     /// Registers a resumable stream under the given ID.
-    pub(crate) fn insert(&self, id: String, session: &Arc<Session>) -> Arc<Resumption> {
-        let resumption = Arc::new(Resumption {
+    pub(crate) fn insert(&self, id: String, session: &Arc<Session>) -> Arc<ResumeHandle> {
+        let resumption = Arc::new(ResumeHandle {
             id,
             session: session.clone(),
             resume_request: Mutex::default(),
@@ -121,7 +121,7 @@ impl Resumptions {
     }
 
     /// Unregisters a stream without recording it as ended, as when it moves to another node.
-    pub(crate) fn remove(&self, resumption: &Resumption) {
+    pub(crate) fn remove(&self, resumption: &ResumeHandle) {
         self.streams.lock().remove(&resumption.id);
     }
 
@@ -130,8 +130,8 @@ impl Resumptions {
     }
 
     /// Returns the stream with this ID if it belongs to `account`.
-    pub(crate) fn find(&self, id: &str, account: &Jid, account_id: AccountId) -> Option<Arc<Resumption>> {
-        let is_owner = |found: &Resumption| {
+    pub(crate) fn find(&self, id: &str, account: &Jid, account_id: AccountId) -> Option<Arc<ResumeHandle>> {
+        let is_owner = |found: &ResumeHandle| {
             let owner = &found.session.account;
             owner.jid == *account && owner.id == account_id
         };
@@ -237,7 +237,7 @@ impl From<HandledCountTooHigh> for ResumeError {
 
 /// Claims the stream identified by `<resume/>` from another connection or node.
 ///
-/// This function is cancel-safe: if it is dropped, the stream goes back to awaiting resumption.
+/// This function is cancel-safe: if the future is dropped, the stream goes back to awaiting resumption.
 pub(crate) async fn resume_stream(
     server: &Arc<Server>,
     account: &Arc<Account>,
@@ -265,7 +265,7 @@ pub(crate) async fn resume_stream(
             Ok(resumed)
         }
         Ok(false) => {
-            end_cancel_safe(server, resumed.bound).await;
+            end_session_in_task(server, resumed.bound).await;
             Err(ResumeError::Stream(stale_login_error()))
         }
         Err(error) => {
@@ -314,9 +314,9 @@ async fn claim_stream(
     let unknown = || ResumeError::Failed(not_found(None));
     let h: u32 = request.get("h").and_then(|h| h.parse().ok()).ok_or_else(unknown)?;
     let id = request.get("previd").ok_or_else(unknown)?;
-    // While this node is cut off from its cluster, its streams are paused and cannot be claimed. If the wait takes too
+    // While this node is fenced, its streams are paused and cannot be claimed. If the wait takes too
     // long, the client retries here or on another node.
-    server.router.until_active().await;
+    server.router.wait_until_active().await;
     let Some(resumption) = server.resumptions.find(id, &account.jid, account.id) else {
         return match server.resumptions.handled_count(id, &account.jid) {
             Some(h) => Err(ResumeError::Failed(not_found(Some(h)))),
@@ -335,14 +335,14 @@ async fn claim_stream(
             })
         }
         Err(error) => {
-            end_cancel_safe(server, bound).await;
+            end_session_in_task(server, bound).await;
             Err(error.into())
         }
     }
 }
 
 /// Ends a session in a separate task, so that teardown completes even if the caller is canceled.
-async fn end_cancel_safe(server: &Arc<Server>, bound: BoundStream) {
+async fn end_session_in_task(server: &Arc<Server>, bound: BoundStream) {
     let task_server = server.clone();
     let task = server
         .streams
@@ -352,7 +352,7 @@ async fn end_cancel_safe(server: &Arc<Server>, bound: BoundStream) {
 
 /// Requests a stream from the task that owns it. Returns `None` if another request is pending or the stream is not
 /// released in time.
-pub(crate) async fn request_stream(resumption: &Resumption, timeout: Duration) -> Option<BoundStream> {
+pub(crate) async fn request_stream(resumption: &ResumeHandle, timeout: Duration) -> Option<BoundStream> {
     let (sender, receiver) = oneshot::channel();
     {
         let mut resume_request = resumption.resume_request.lock();

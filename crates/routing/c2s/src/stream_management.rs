@@ -8,14 +8,14 @@ use stream::{Connection, Outbox};
 
 use crate::{
     Server,
-    resume::{ResumeRequest, Resumption},
+    resume::{ResumeHandle, ResumeRequest},
 };
 
 /// Per-stream ack and resumption state.
 pub(crate) struct StreamManagement {
     pub(crate) outbox: Outbox<Delivery>,
     /// Present if the client may resume the stream.
-    pub(crate) resumption: Option<Arc<Resumption>>,
+    pub(crate) resumption: Option<Arc<ResumeHandle>>,
 }
 
 impl StreamManagement {

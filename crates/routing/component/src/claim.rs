@@ -51,7 +51,7 @@ impl Server {
 
     /// Reclaims a domain after this node has joined or left a cluster.
     pub(crate) async fn renew_claim(&self, claim: Claim, domain: &str) -> Result<Claim, StreamError> {
-        self.router.until_active().await;
+        self.router.wait_until_active().await;
         if claim.is_valid() {
             return Ok(claim);
         }

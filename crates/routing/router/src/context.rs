@@ -358,8 +358,8 @@ impl Context {
     }
 
     /// Waits until this node is active.
-    pub async fn until_active(&self) {
-        self.router.until_active().await;
+    pub async fn wait_until_active(&self) {
+        self.router.wait_until_active().await;
     }
 
     /// Sends a message to the same service on a peer. See

@@ -176,7 +176,7 @@ impl QueuedWork {
     async fn run(self, router: Arc<Router>) -> u64 {
         // Pause while this node is cut off from its cluster, because peers may be acting for its users.
         if !router.is_active() {
-            router.until_active().await;
+            router.wait_until_active().await;
         }
         let work = async {
             match self.work {

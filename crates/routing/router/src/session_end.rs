@@ -44,7 +44,7 @@ impl Router {
         if !self.is_active() && (session.has_flag(REVOKED_FLAG) || self.cluster_state().is_resyncing()) {
             // Wait for this node to rejoin its cluster. Other local sessions stay open during a rejoin and need this
             // session's unavailable presence, which the node cannot send while it is inactive.
-            let _ = Box::pin(tokio::time::timeout(REJOIN_TIMEOUT, self.until_active())).await;
+            let _ = Box::pin(tokio::time::timeout(REJOIN_TIMEOUT, self.wait_until_active())).await;
         }
         if self.is_active() {
             session.inbox.set_ending();

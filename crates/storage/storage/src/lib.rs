@@ -199,7 +199,7 @@ pub use push_services::{PushDevice, PushRegistration, PushRegistrationId, PushRe
 pub use recovery_addresses::{RecoveryAddress, RecoveryChange, RecoveryConfirmation, RecoveryOutcome};
 pub use registrations::{NewRegistration, Registration, RegistrationFilter, RegistrationLimit, RegistrationQuota};
 pub use reported_warnings::ReportedWarnings;
-pub use reports::{Report, Reports, SubmittedReport};
+pub use reports::{Report, ReportWithReporter, Reports};
 pub use rooms::{
     DestroyedRoom, GroupAffiliations, GroupBookmark, GroupRoom, ListedRoom, OccupancyChange, OccupancyEvent,
     OccupantsChange, PastRoom, RoomAffiliation, RoomConfig, RoomFilter, RoomGroup, RoomHat, RoomId, RoomList,

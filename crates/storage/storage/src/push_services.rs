@@ -131,7 +131,7 @@ impl PushRegistrations {
              AND a.credentials_version <= ? AND (a.locked = 0 OR a.locked_until <= ?) \
              AND NOT EXISTS (SELECT 1 FROM device_revocations r WHERE r.account_id = a.id AND r.version > ? \
              AND (r.resource = ? OR (r.client = ? AND r.client <> '') OR (r.client = '' AND r.resource = '')))";
-        const NEWEST_EXCESS: &str =
+        const PRUNE_CUTOFF: &str =
             "SELECT id FROM push_services WHERE account_id = ? ORDER BY id DESC LIMIT 1 OFFSET ?";
         let service = checked_key(
             StaticText("the size of the push service JID in bytes"),
@@ -174,7 +174,7 @@ impl PushRegistrations {
             return Err(StorageError::missing_reference("the login has been revoked"));
         }
 
-        let excess = tx.row(NEWEST_EXCESS, args![account, Self::MAX_PER_ACCOUNT]).await?;
+        let excess = tx.row(PRUNE_CUTOFF, args![account, Self::MAX_PER_ACCOUNT]).await?;
         if let Some(newest) = excess.map(|row| row.int(0)).transpose()? {
             let delete = "DELETE FROM push_services WHERE account_id = ? AND id <= ?";
             tx.execute(delete, args![account, newest]).await?;

@@ -29,12 +29,12 @@ pub struct Report {
 
 /// A report with its reporter.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct SubmittedReport {
+pub struct ReportWithReporter {
     /// The report's contents.
     pub report: Report,
     /// Localpart of the reporter.
     pub localpart: String,
-    /// Host of the reporter.
+    /// The reporter's domain.
     pub domain: String,
 }
 
@@ -59,7 +59,7 @@ impl Reports {
     #[crate::boxed]
     pub async fn add(&self, account: AccountId, reports: &[Report], max_reports: u32) -> Result<(), StorageError> {
         const ADD: &str = "INSERT INTO reports (id, account_id, jid, reason, report_text) VALUES (?, ?, ?, ?, ?)";
-        const NEWEST_EXCESS: &str = "SELECT id FROM reports WHERE account_id = ? ORDER BY id DESC LIMIT 1 OFFSET ?";
+        const PRUNE_CUTOFF: &str = "SELECT id FROM reports WHERE account_id = ? ORDER BY id DESC LIMIT 1 OFFSET ?";
         let mut tx = self.db.begin().await?;
         tx.lock_account(account).await?;
         for report in reports {
@@ -74,10 +74,10 @@ impl Reports {
             tx.execute(ADD, args![report.id, account, jid, reason, text]).await?;
         }
 
-        if let Some(newest) = tx.row(NEWEST_EXCESS, args![account, i64::from(max_reports)]).await? {
+        if let Some(cutoff) = tx.row(PRUNE_CUTOFF, args![account, i64::from(max_reports)]).await? {
             tx.execute(
                 "DELETE FROM reports WHERE account_id = ? AND id <= ?",
-                args![account, newest.int(0)?],
+                args![account, cutoff.int(0)?],
             )
             .await?;
         }
@@ -108,19 +108,19 @@ impl Reports {
         domain: &str,
         before: Option<LogId>,
         limit: u32,
-    ) -> Result<Vec<SubmittedReport>, StorageError> {
+    ) -> Result<Vec<ReportWithReporter>, StorageError> {
         const LIST: &str = select!("r.id < ? AND (? = '' OR h.domain = ?) ORDER BY r.id DESC LIMIT ?");
         let before = before.map_or(i64::MAX, LogId::raw);
         let values = args![before, domain, domain, i64::from(limit)];
         let rows = self.db.rows(LIST, values).await?;
-        rows.iter().map(SubmittedReport::read).collect()
+        rows.iter().map(ReportWithReporter::read).collect()
     }
 
     /// Looks up a report by ID.
     #[crate::boxed]
-    pub async fn get(&self, id: LogId) -> Result<Option<SubmittedReport>, StorageError> {
+    pub async fn get(&self, id: LogId) -> Result<Option<ReportWithReporter>, StorageError> {
         let row = self.db.row(select!("r.id = ?"), args![id]).await?;
-        row.as_ref().map(SubmittedReport::read).transpose()
+        row.as_ref().map(ReportWithReporter::read).transpose()
     }
 
     /// Deletes a report. Returns `false` if it does not exist.
@@ -131,7 +131,7 @@ impl Reports {
     }
 }
 
-impl SubmittedReport {
+impl ReportWithReporter {
     fn read(row: &Row) -> Result<Self, StorageError> {
         Ok(Self {
             report: Report {

@@ -358,11 +358,11 @@ pub(crate) fn first_version(account: AccountId) -> i64 {
 async fn mark_removed(tx: &mut Transaction, account: AccountId, jid: &str, version: i64) -> Result<(), StorageError> {
     const MARK: &str = "UPDATE roster_items SET name = '', subscription = 0, ask = 0, pending_in = NULL, approved = 0, \
                         groups_text = '', listed = 0, version = ?, removed = 1 WHERE account_id = ? AND jid = ?";
-    const NEWEST_EXCESS: &str = "SELECT version FROM roster_items WHERE account_id = ? AND removed = 1 \
+    const PRUNE_CUTOFF: &str = "SELECT version FROM roster_items WHERE account_id = ? AND removed = 1 \
                            ORDER BY version DESC LIMIT 1 OFFSET ?";
     const TRIM: &str = "DELETE FROM roster_items WHERE account_id = ? AND removed = 1 AND version <= ?";
     tx.execute(MARK, args![version, account, jid]).await?;
-    let excess = tx.row(NEWEST_EXCESS, args![account, Roster::MAX_TOMBSTONES]).await?;
+    let excess = tx.row(PRUNE_CUTOFF, args![account, Roster::MAX_TOMBSTONES]).await?;
     if let Some(floor) = excess.map(|row| row.int(0)).transpose()? {
         tx.execute(TRIM, args![account, floor]).await?;
         tx.execute(RAISE_FLOOR, args![floor, account, floor]).await?;

@@ -133,7 +133,7 @@ impl Tokens {
             return Ok(false);
         }
 
-        let excess = tx.row(NEWEST_EXCESS, args![account, Self::MAX_PER_ACCOUNT]).await?;
+        let excess = tx.row(PRUNE_CUTOFF, args![account, Self::MAX_PER_ACCOUNT]).await?;
         if let Some(newest) = excess.map(|row| row.int(0)).transpose()? {
             tx.execute(
                 "DELETE FROM tokens WHERE account_id = ? AND id <= ?",
@@ -214,7 +214,7 @@ impl Tokens {
 }
 
 const DELETE_OTHERS: &str = "DELETE FROM tokens WHERE account_id = ? AND client = ? AND id <> ?";
-const NEWEST_EXCESS: &str = "SELECT id FROM tokens WHERE account_id = ? ORDER BY id DESC LIMIT 1 OFFSET ?";
+const PRUNE_CUTOFF: &str = "SELECT id FROM tokens WHERE account_id = ? ORDER BY id DESC LIMIT 1 OFFSET ?";
 
 impl Token {
     /// Reads the token whose columns start at `first`; `None` if they are NULL.

@@ -31,7 +31,7 @@ struct LoginPage<'a> {
 
 #[derive(Template)]
 #[template(path = "user_forgot.html")]
-struct ForgotPage<'a> {
+struct ForgotPasswordPage<'a> {
     brand: Brand,
     host: &'a str,
     /// Whether this server offers password reset by email.
@@ -67,7 +67,7 @@ pub(super) async fn log_in(request: PortalRequest) -> PortalResult {
     )
 }
 
-/// Exchanges a ticket for a login cookie.
+/// Exchanges a ticket for a session cookie.
 ///
 /// The admin console issues a ticket when an administrator opens the web client, so that they do not have to log in
 /// again.
@@ -98,7 +98,7 @@ pub(super) async fn start_sso(request: PortalRequest) -> PortalResult {
     Ok(site(&request).begin(&request.fields, None).await)
 }
 
-/// Handles the callback from the identity provider, replacing any existing login in this browser.
+/// Handles the callback from the identity provider, replacing any existing session in this browser.
 pub(super) async fn sso_callback(request: PortalRequest) -> PortalResult {
     let callback = match site(&request).finish(&request.parts).await {
         Ok(callback) => callback,
@@ -125,8 +125,8 @@ fn site(request: &PortalRequest) -> Site<'_> {
     }
 }
 
-pub(super) async fn forgot_page(request: PortalRequest) -> PortalResult {
-    Ok(show_forgot(&request, false))
+pub(super) async fn forgot_password_page(request: PortalRequest) -> PortalResult {
+    Ok(render_forgot_password(&request, false))
 }
 
 /// Emails a password reset link.
@@ -140,11 +140,11 @@ pub(super) async fn request_reset(request: PortalRequest) -> PortalResult {
     let client_ip = request.client_ip;
     let send = async move { ops.send_reset_link(&host, &jid, client_ip).await };
     request.portal.tasks.spawn(ops::charge_to_ip(client_ip, send));
-    Ok(show_forgot(&request, true))
+    Ok(render_forgot_password(&request, true))
 }
 
-fn show_forgot(request: &PortalRequest, is_sent: bool) -> Response {
-    render_html(&ForgotPage {
+fn render_forgot_password(request: &PortalRequest, is_sent: bool) -> Response {
+    render_html(&ForgotPasswordPage {
         brand: request.brand(),
         host: &request.host,
         is_reset_available: request.ops().is_reset_available(),

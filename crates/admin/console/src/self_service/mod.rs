@@ -76,7 +76,7 @@ pub fn portal_router(ops: Arc<SelfService>, scheme: Scheme, tasks: &TaskTracker)
         .route("/account/logout", authenticated_form(login::log_out))
         .route(
             "/account/forgot",
-            page(login::forgot_page).merge(form(login::request_reset)),
+            page(login::forgot_password_page).merge(form(login::request_reset)),
         )
         .route("/account/devices", authenticated_form(account::add_device))
         .route("/account/devices/end", authenticated_form(account::revoke_device))

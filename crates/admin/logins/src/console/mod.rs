@@ -34,7 +34,7 @@ use storage::{ConsoleLogin, ConsoleSession, SessionLimits, Storage};
 
 use failed::FailedLogins;
 
-pub(crate) use sso::SSO_CALLBACKS;
+pub(crate) use sso::SSO_CALLBACK_LIMIT;
 pub use sso::{finish_sso, uses_sso};
 
 /// Maximum lifetime of a login, regardless of activity.
@@ -101,7 +101,7 @@ pub enum LoginError {
     Expired,
     /// Login is currently unavailable for the given reason, regardless of the password.
     Unavailable(Text),
-    /// Admission control denied the client.
+    /// The access policy denied the client.
     Denied(#[from] Denial),
 }
 
@@ -134,7 +134,7 @@ impl Logins {
     ) -> Self {
         Self {
             cipher,
-            sso_rate_limiter: Arc::new(KeyedRate::new(&SSO_CALLBACKS)),
+            sso_rate_limiter: Arc::new(KeyedRate::new(&SSO_CALLBACK_LIMIT)),
             failed_logins: FailedLogins::new(audit.clone()),
             storage,
             authenticator,
@@ -144,7 +144,7 @@ impl Logins {
     }
 
     /// Looks up the login for `token`, resetting its idle timer if `resets_idle_timer` is set. Returns `None` if there is no
-    /// such login or admission control rejects its account, for example because the account is locked.
+    /// such login or the access policy rejects its account, for example because the account is locked.
     ///
     /// # Errors
     /// Fails if the IP address is denied, or on a database error.
@@ -251,7 +251,7 @@ impl Logins {
     }
 }
 
-/// Ends all of an administrator's logins, then has the account's chat sessions rechecked. See
+/// Ends all of an administrator's logins, then revalidates the account's XMPP sessions. See
 /// [`storage::RevocationEvent::LoggedOutEverywhere`] for the credentials that this revokes.
 ///
 /// # Errors

@@ -13,7 +13,7 @@ use super::{LoginError, LoginStep, Logins, login::database_unavailable};
 /// Rate limit for SSO callbacks, set high enough for a whole office behind one IP address.
 const CALLBACK_RATE: Rate = Rate::per_second(2, 100);
 
-pub(crate) const SSO_CALLBACKS: Limit = Limit {
+pub(crate) const SSO_CALLBACK_LIMIT: Limit = Limit {
     name: "sign_ons",
     subject: "Single sign-on callbacks",
     unit: Unit::Count,

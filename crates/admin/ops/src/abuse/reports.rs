@@ -1,6 +1,6 @@
 //! Spam and abuse reports from users (XEP-0377).
 
-use storage::{LogId, SubmittedReport};
+use storage::{LogId, ReportWithReporter};
 
 use crate::{Role, operation::prelude::*};
 
@@ -124,7 +124,7 @@ impl Command for DismissReport {
 
 impl DismissReport {
     /// Looks up the report. Reports from hosts that the actor cannot access are treated as not found.
-    async fn find(&self, cx: Call<'_>) -> Result<SubmittedReport, OpsError> {
+    async fn find(&self, cx: Call<'_>) -> Result<ReportWithReporter, OpsError> {
         let row = cx
             .storage
             .reports()

@@ -159,7 +159,7 @@ impl Peers for Endpoint {
         *self.active.borrow()
     }
 
-    fn until_active(&self) -> BoxFuture<()> {
+    fn wait_until_active(&self) -> BoxFuture<()> {
         let mut active = self.active.clone();
         Box::pin(async move {
             // The cluster has been dropped, so the node will never become active again.

@@ -35,7 +35,8 @@ const PACKAGING_TOOLS: &[(&str, &str)] = &[
 pub(crate) struct Options {
     /// Existing binary to package instead of compiling a release build.
     binary: Option<PathBuf>,
-    /// If set, only the container image's files are written, to this directory. Used by `docker/Dockerfile`.
+    /// If set, write the container image's files to this directory and skip the other artifacts. Used by
+    /// `docker/Dockerfile`.
     image_files: Option<PathBuf>,
     /// Test suites to run. Empty without `--test`.
     suites: Vec<&'static test::Suite>,

@@ -14,7 +14,7 @@ use crate::metadata::Metadata;
 const DEFAULT_SECS: &str = "600";
 
 /// libFuzzer flags. An input fails if it runs for a minute or pushes memory usage past 2 GiB.
-const OPTIONS: [&str; 5] = [
+const LIBFUZZER_FLAGS: [&str; 5] = [
     "-timeout=60",
     "-rss_limit_mb=2048",
     "-max_len=16384",
@@ -84,7 +84,7 @@ fn run(target: &str, source: &Path, output: &Path) -> Result<bool> {
     let mut fuzzer = Command::new(output.join("fuzzer"));
     fuzzer
         .env("HEARTH_FUZZ_TARGET", target)
-        .args(OPTIONS)
+        .args(LIBFUZZER_FLAGS)
         .arg(format!("-max_total_time={secs}"))
         .arg(format!("-dict={}", source.join("xmpp.dict").display()))
         .arg(format!("-artifact_prefix={}/", failures.display()))

@@ -5,7 +5,7 @@
 
 use std::collections::{HashMap, HashSet};
 
-use antispam::MissingAccounts;
+use antispam::NonexistentAccounts;
 use base::limits::{Bound, Limit, Unit};
 use protocol::{Condition, ErrorType, Jid, PresenceType, StanzaError};
 use router::{Account, Context, Trust};
@@ -43,7 +43,7 @@ pub(crate) const REQUESTS: Limit = Limit {
 /// Tracks subscription requests to nonexistent accounts, so that their quota fills up like a real account's and errors
 /// do not reveal which accounts exist.
 #[derive(Default)]
-pub(crate) struct MissingAccountRequests(MissingAccounts<HashSet<Jid>>);
+pub(crate) struct MissingAccountRequests(NonexistentAccounts<HashSet<Jid>>);
 
 impl MissingAccountRequests {
     /// Records or withdraws a request as a real account would. Returns `false` if the quota is exhausted.

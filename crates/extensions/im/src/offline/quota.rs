@@ -11,7 +11,7 @@ use std::{
     time::Duration,
 };
 
-use antispam::MissingAccounts;
+use antispam::NonexistentAccounts;
 use parking_lot::Mutex;
 use protocol::{Jid, Stanza, StanzaError};
 use router::{Account, Context, Trust};
@@ -47,7 +47,7 @@ const CLUSTER_RECOUNT_DIVISOR: u64 = 100;
 pub(crate) struct OfflineQuota {
     accounts: Mutex<HashMap<AccountId, Arc<CacheEntry>>>,
     /// Simulated usage for nonexistent accounts, so that quota errors do not reveal which accounts exist.
-    missing_accounts: MissingAccounts<AccountUsage>,
+    missing_accounts: NonexistentAccounts<AccountUsage>,
 }
 
 #[derive(Default)]

@@ -154,7 +154,7 @@ impl ResyncHandler for AvatarResync {
         // A stale avatar hash is not a security risk, so reload in the background instead of delaying the resync.
         tokio::spawn(async move {
             for account in accounts {
-                cx.until_active().await;
+                cx.wait_until_active().await;
                 let _lock = engine.lock(&Owner::account(&account)).await;
                 reload(&engine, &cx, &account).await;
             }

@@ -1,4 +1,4 @@
-//! Collection nodes on a service (XEP-0248). A node has at most one parent, so collections form trees.
+//! Collection nodes on a PubSub service (XEP-0248). A node has at most one parent, so collections form trees.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +11,7 @@ use protocol::{
 };
 use storage::{PubsubNode, PubsubTransaction};
 
-use super::check_changes;
+use super::check_batch_size;
 use crate::{
     call::RequestContext,
     node::{Node, base_config},
@@ -24,7 +24,7 @@ const MAX_CHILDREN: u32 = 1_000;
 
 /// Looks up a prospective parent collection and checks that the sender may add a child to it. Returns `None` for an
 /// empty name.
-pub(super) async fn find_for_new_child(
+pub(super) async fn resolve_parent(
     ctx: &RequestContext<'_>,
     tx: &mut PubsubTransaction,
     name: &str,
@@ -47,7 +47,7 @@ pub(super) async fn find_for_new_child(
 }
 
 /// Checks that moving `node` into `collection` creates no cycle and stays within the depth limit.
-pub(super) async fn check_is_tree(
+pub(super) async fn check_cycle_and_depth(
     ctx: &RequestContext<'_>,
     tx: &mut PubsubTransaction,
     node: &Node,
@@ -197,7 +197,7 @@ pub(super) async fn set_children(
     if changed == 0 {
         return Ok(notifications);
     }
-    check_changes(changed)?;
+    check_batch_size(changed)?;
 
     let audience = ctx.map_db_err(Audience::load(tx, collection).await)?;
     let notification = |event| Notification {
@@ -219,9 +219,9 @@ pub(super) async fn set_children(
         .ok_or(Condition::ItemNotFound)?;
     for name in requested.difference(&current) {
         let child = ctx.node_for_update(tx, name, Action::Manage).await?;
-        check_is_tree(ctx, tx, &child, &reloaded).await?;
+        check_cycle_and_depth(ctx, tx, &child, &reloaded).await?;
         // Called only to check the collection's child policy and size limit.
-        find_for_new_child(ctx, tx, collection.name()).await?;
+        resolve_parent(ctx, tx, collection.name()).await?;
         let old = lookup(ctx, tx, &child.config.collection).await?;
         notifications.extend(dissociation_notification(ctx, tx, old, name).await?);
         let stored = tx

@@ -74,9 +74,9 @@ pub(super) async fn set(ctx: &RequestContext<'_>, name: &str, form: Option<&Form
         true => old_parent,
         false => {
             notifications.extend(collections::dissociation_notification(ctx, &mut tx, old_parent, name).await?);
-            let new_parent = collections::find_for_new_child(ctx, &mut tx, &node.config.collection).await?;
+            let new_parent = collections::resolve_parent(ctx, &mut tx, &node.config.collection).await?;
             if let Some(new_parent) = &new_parent {
-                collections::check_is_tree(ctx, &mut tx, &node, new_parent).await?;
+                collections::check_cycle_and_depth(ctx, &mut tx, &node, new_parent).await?;
             }
             notifications.extend(collections::association_notification(ctx, &mut tx, new_parent.clone(), name).await?);
             new_parent

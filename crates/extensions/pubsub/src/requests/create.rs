@@ -124,7 +124,7 @@ async fn create(
         ));
     }
 
-    let collection = collections::find_for_new_child(ctx, tx, &config.collection).await?;
+    let collection = collections::resolve_parent(ctx, tx, &config.collection).await?;
     if let Some(collection) = &collection {
         collections::check_depth(ctx, tx, collection).await?;
     }

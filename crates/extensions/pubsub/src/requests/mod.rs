@@ -32,7 +32,7 @@ const MAX_ENTRIES: usize = 1_000;
 const MAX_JID_BYTES: usize = 256;
 
 /// Checks the number of items or nodes that a request changes.
-fn check_changes(count: usize) -> Result<(), StanzaError> {
+fn check_batch_size(count: usize) -> Result<(), StanzaError> {
     check_count(count, MAX_CHANGES, "items or nodes")
 }
 

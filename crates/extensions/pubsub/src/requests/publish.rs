@@ -10,7 +10,7 @@ use protocol::{
 use storage::{NewPubsubItem, PubsubTransaction};
 
 use super::{
-    check_changes,
+    check_batch_size,
     configure::{item_capacity, lifetime},
     create,
 };
@@ -56,7 +56,7 @@ pub(super) async fn run(
     // Report item errors only after the access check, so unauthorized senders learn nothing about the node.
     let items = items?;
     check_node_accepts(ctx, &node, &items)?;
-    check_changes(items.len())?;
+    check_batch_size(items.len())?;
     let removed = store(ctx, &mut tx, &node, &items).await?;
     let audience = ctx.map_db_err(Audience::load(&mut tx, &node).await)?;
     let bytes: usize = items.iter().map(|item| item.id.len() + item.xml.len()).sum();

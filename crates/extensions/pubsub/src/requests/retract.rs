@@ -5,7 +5,7 @@ use protocol::{
     xep::pubsub::{Event, NodeKind, unsupported},
 };
 
-use super::check_changes;
+use super::check_batch_size;
 use crate::{
     call::RequestContext,
     notification::{Audience, Notification, Outcome},
@@ -25,7 +25,7 @@ pub(super) async fn run(
     if node.config.kind == NodeKind::Collection || !node.config.persists_items {
         return Err(unsupported("persistent-items"));
     }
-    check_changes(ids.len())?;
+    check_batch_size(ids.len())?;
 
     let can_manage = ctx.check(Action::Manage, &node).is_ok();
     for id in ids {

@@ -71,7 +71,7 @@ impl Hibernator {
         let mut scope = Scope::OwnShard;
         let mut clean_up_at = Instant::now() + SCAN_INTERVAL;
         while !self.is_stopping() {
-            router.until_active().await;
+            router.wait_until_active().await;
             let mut result = self.adopt_orphans(router, scope).await;
             if result.is_ok() && Instant::now() >= clean_up_at {
                 clean_up_at += CLEAN_UP_INTERVAL;

@@ -259,7 +259,7 @@ impl Replayer {
             if self.cluster_state.is_active() && self.cluster_state.me() == me {
                 return;
             }
-            self.cluster_state.until_active().await;
+            self.cluster_state.wait_until_active().await;
         }
     }
 }

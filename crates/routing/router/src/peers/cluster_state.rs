@@ -135,14 +135,14 @@ impl ClusterState {
     }
 
     /// Waits until this node is active, even if the peers are replaced in the meantime.
-    pub(crate) async fn until_active(&self) {
+    pub(crate) async fn wait_until_active(&self) {
         loop {
             let on_replaced = self.on_replaced.notified();
             tokio::pin!(on_replaced);
             on_replaced.as_mut().enable();
             let peers = self.peers();
             tokio::select! {
-                () = peers.until_active(), if !self.is_resyncing() => return,
+                () = peers.wait_until_active(), if !self.is_resyncing() => return,
                 () = on_replaced => {}
             }
         }

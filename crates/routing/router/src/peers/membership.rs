@@ -58,8 +58,8 @@ impl Router {
     }
 
     /// Waits until this node is active again.
-    pub async fn until_active(&self) {
-        self.cluster_state().until_active().await;
+    pub async fn wait_until_active(&self) {
+        self.cluster_state().wait_until_active().await;
     }
 
     /// Handles a peer that has died or left the cluster.
@@ -218,7 +218,7 @@ impl Membership {
     /// clients reconnect to other nodes.
     pub async fn on_fenced(&self, router: &Arc<Router>, grace: Duration) {
         self.storage.accounts().mark_login_cache_stale();
-        if tokio::time::timeout(grace, router.until_active()).await.is_err() {
+        if tokio::time::timeout(grace, router.wait_until_active()).await.is_err() {
             self.disconnect_clients(router);
         }
     }
@@ -231,7 +231,7 @@ impl Membership {
         }
         let router = router.clone();
         tokio::spawn(async move {
-            router.until_active().await;
+            router.wait_until_active().await;
             router.membership.is_rejecting_clients.store(false, Ordering::Release);
         });
     }

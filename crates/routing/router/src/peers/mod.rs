@@ -92,7 +92,7 @@ pub trait Peers: Send + Sync + 'static {
     fn me(&self) -> u64;
 
     /// Returns whether the node is standalone, in which case only [`Peers::me`], [`Peers::is_active`] and
-    /// [`Peers::until_active`] are used.
+    /// [`Peers::wait_until_active`] are used.
     fn is_standalone(&self) -> bool {
         false
     }
@@ -103,7 +103,7 @@ pub trait Peers: Send + Sync + 'static {
 
     /// Waits until this node is active again. Never completes if this membership has ended, in which case the router is
     /// given a new instance.
-    fn until_active(&self) -> BoxFuture<()>;
+    fn wait_until_active(&self) -> BoxFuture<()>;
 
     /// Returns the IDs of all live peers.
     fn nodes(&self) -> Vec<u64>;
@@ -211,7 +211,7 @@ impl Peers for Standalone {
         self.0.as_ref().is_none_or(|gate| gate.is_open())
     }
 
-    fn until_active(&self) -> BoxFuture<()> {
+    fn wait_until_active(&self) -> BoxFuture<()> {
         match &self.0 {
             Some(gate) => gate.opened(),
             None => Box::pin(std::future::ready(())),

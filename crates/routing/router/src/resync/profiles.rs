@@ -66,7 +66,7 @@ async fn reload(cx: &Context, account: &Arc<Account>) -> Result<(), StorageError
 /// Lets the features send the roster pushes and presence for a change that this node missed. `before` is the old
 /// profile, and `revoked` lists the available sessions that are being closed because their access was revoked.
 async fn announce(cx: Context, account: Arc<Account>, before: Profile, revoked: Vec<Jid>) {
-    cx.until_active().await;
+    cx.wait_until_active().await;
     // A revoked session may have ended by now, and sent its unavailable presence only to the contacts in the new
     // roster. Send it to those who were just removed as well.
     for session in revoked {

@@ -48,7 +48,7 @@ impl Peers for ClusterPeers {
         self.membership.fence().is_open() && !self.membership.has_ended()
     }
 
-    fn until_active(&self) -> BoxFuture<()> {
+    fn wait_until_active(&self) -> BoxFuture<()> {
         let membership = Arc::clone(&self.membership);
         Box::pin(async move {
             membership.fence().wait_until_active().await;

@@ -17,11 +17,11 @@ use super::{
     layers::{RawSetting, RawValue},
 };
 
-/// File in the working directory that is read, if it exists, when `--config` is not given.
+/// Default configuration file, looked up in the working directory when `--config` is not given.
 pub const DEFAULT_FILE: &str = "hearth.toml";
 
-/// System-wide file that an installed binary prefers, if it exists. Development builds ignore it, so they cannot
-/// accidentally touch production data on the same machine.
+/// System-wide file that takes precedence over the default file for installed binaries. Development builds ignore it,
+/// so they cannot accidentally touch production data on the same machine.
 pub const SYSTEM_FILE: &str = "/etc/hearth/hearth.toml";
 /// A binary in one of these directories counts as installed.
 const INSTALL_DIRECTORIES: [&str; 2] = ["/usr/bin", "/usr/local/bin"];
@@ -104,8 +104,8 @@ fn parse(path: &Path, text: &str) -> (Vec<RawSetting>, Vec<Problem>) {
     (settings, Vec::new())
 }
 
-/// Calls `leaf` with every value and its dotted key, so `[c2s] listen` and `c2s.listen` are equivalent.
-fn flatten<'a>(prefix: &str, table: &'a DeTable<'_>, leaf: &mut impl FnMut(String, &'a Spanned<DeValue<'a>>)) {
+/// Calls `visit` with every value and its dotted key, so `[c2s] listen` and `c2s.listen` are equivalent.
+fn flatten<'a>(prefix: &str, table: &'a DeTable<'_>, visit: &mut impl FnMut(String, &'a Spanned<DeValue<'a>>)) {
     for (key, value) in table {
         let name = if prefix.is_empty() {
             key.get_ref().to_string()
@@ -113,8 +113,8 @@ fn flatten<'a>(prefix: &str, table: &'a DeTable<'_>, leaf: &mut impl FnMut(Strin
             format!("{prefix}.{}", key.get_ref())
         };
         match value.get_ref() {
-            DeValue::Table(table) => flatten(&name, table, leaf),
-            _ => leaf(name, value),
+            DeValue::Table(table) => flatten(&name, table, visit),
+            _ => visit(name, value),
         }
     }
 }

@@ -12,7 +12,7 @@ pub struct ConfigEntry {
     pub name: String,
     /// The effective value, with secrets redacted.
     pub value: Value,
-    /// The file line, variable or flag that set the value, or `default`.
+    /// The file and line, environment variable or flag that set the value, or `default`.
     pub origin: String,
 }
 

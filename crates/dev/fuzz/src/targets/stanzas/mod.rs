@@ -3,11 +3,11 @@
 //! | Step | Action |
 //! |---|---|
 //! | `JID STANZA` | Sends a stanza from a remote server or a local client, which logs in first if necessary. |
-//! | `JID leaves`, `JID drops` | Ends the client's session, with or without acking its latest messages. |
+//! | `JID leaves`, `JID drops` | Ends the client's session. Only `leaves` acks the latest messages first. |
 //! | `wait SECONDS` | Advances the clock. |
 //!
 //! When an IQ request is delivered, its recipient responds immediately. If the script's next step is an IQ response
-//! from that recipient, it is used; otherwise the recipient returns an error.
+//! from that recipient, that step is the response; otherwise the recipient returns an error.
 //!
 //! `$id` expands to the most recently delivered stanza ID, and `$sessionid` and `$subid` to the latest values of those
 //! attributes.
@@ -63,7 +63,7 @@ struct Harness {
     has_result: bool,
 }
 
-/// Returns whether any request in the input succeeded.
+/// Runs the input as a script and returns whether any request succeeded.
 pub(crate) fn run(input: &[u8]) -> bool {
     runtime::run(async |time| {
         let mut harness = Harness::new(Server::start(time.open_database().await).await);
@@ -157,18 +157,18 @@ impl Harness {
         if self.client_index(sender).is_none() && self.clients.len() < MAX_CLIENTS {
             self.clients.push(self.server.client(sender).await?);
         }
-        self.rules.has_owner_acted |= sender.local() == Some("chief");
+        self.rules.has_admin_acted |= sender.local() == Some("chief");
         let position = self.client_index(sender)?;
         self.clients[position].send(stanza).await;
         Some(())
     }
 
-    async fn end_session(&mut self, client: &Jid, acknowledges: bool) {
+    async fn end_session(&mut self, client: &Jid, ack_first: bool) {
         let Some(position) = self.client_index(client) else {
             return;
         };
         let mut client = self.clients.remove(position);
-        if acknowledges {
+        if ack_first {
             client.acknowledge();
         }
         client.end().await;

@@ -25,7 +25,7 @@ pub(super) struct Rules {
     /// Real senders, indexed by the number in the tag.
     senders: Vec<Jid>,
     /// Whether a server owner has sent anything. This relaxes the checks, since owners may read and change everything.
-    pub(super) has_owner_acted: bool,
+    pub(super) has_admin_acted: bool,
 }
 
 impl Rules {
@@ -55,7 +55,7 @@ impl Rules {
                 "{recipient} received a forged stanza ID: {xml}"
             );
         }
-        if self.has_owner_acted || account == VICTIM || account.contains(PRIVATE_CANARY) {
+        if self.has_admin_acted || account == VICTIM || account.contains(PRIVATE_CANARY) {
             return;
         }
         let is_leak = xml.contains(PRIVATE_CANARY) || (xml.contains(CONTACTS_ONLY_CANARY) && account != CONTACT);
@@ -71,7 +71,7 @@ impl Rules {
             // A bounce keeps the tag but swaps sender and recipient.
             _ if element.get("type") == Some("error") => true,
             (Some(_), Some(from)) if from.domain().starts_with("conference.") => {
-                self.has_owner_acted || !SILENT_OCCUPANTS.contains(&from.as_str())
+                self.has_admin_acted || !SILENT_OCCUPANTS.contains(&from.as_str())
             }
             (Some(sender), from) => from.is_some_and(|from| from.bare_str() == sender.bare_str()),
             (None, _) => true,

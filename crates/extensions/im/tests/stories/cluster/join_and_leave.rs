@@ -117,7 +117,7 @@ async fn fenced_node_becomes_active_after_rejoining() {
     cluster.fence(1, true);
     cluster.expel(1).await;
     let router = cluster.harness(1).router.clone();
-    tokio::join!(router.until_active(), cluster.join(1));
+    tokio::join!(router.wait_until_active(), cluster.join(1));
     assert!(router.is_active());
 }
 
