@@ -25,7 +25,7 @@ const MAX_STATUS_BYTES: usize = 1024;
 const MAX_PRESENCE_BYTES: usize = 16 * 1024;
 
 /// A probe from another node can arrive before this node learns of the session that sent it. This is the maximum number
-/// of times to poll for that session, which becomes known within a second or not at all.
+/// of times to poll for that session, which is normally replicated within a second.
 const MAX_SENDER_CHECKS: usize = 50;
 const SENDER_CHECK_INTERVAL: Duration = Duration::from_millis(40);
 

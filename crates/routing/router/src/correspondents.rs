@@ -139,7 +139,7 @@ impl CorrespondentLog {
             return;
         };
         let account = &session.account;
-        // An archive query or subscription sent to a remote stranger does not make that JID a contact. Record only a
+        // An archive query or PEP subscription does not make a remote stranger a correspondent. Record only a
         // key for the request, so that its results can be recognized (see `solicited_traffic`).
         if matches!(flow.stanza.kind, Kind::Iq(_))
             && !self.services.is_local(to.domain())

@@ -119,7 +119,7 @@ pub fn delivery_unknown_error() -> StanzaError {
         .with_application(Element::new(IN_DOUBT_CONDITION.0, IN_DOUBT_CONDITION.1))
 }
 
-/// Returns whether this is an [`delivery_unknown_error`] error. Such an error does not mean that the recipient is gone,
+/// Returns whether this is a [`delivery_unknown_error`]. Such an error does not mean that the recipient is gone,
 /// because the stream is shared and another sender's stanza may have broken it.
 #[must_use]
 pub fn is_delivery_unknown(error: &StanzaError) -> bool {
