@@ -510,8 +510,9 @@ async fn joining_many_rooms_concurrently_does_not_block_session() {
     tokio::task::unconstrained(joins).await;
     crone.receives_nothing();
     server.harness.settled().await;
-    let subjects = std::iter::from_fn(|| crone.next_stanza()).filter(|stanza| stanza.to_xml().contains("<subject"));
-    assert_eq!(subjects.count(), ROOMS);
+    let received: Vec<_> = std::iter::from_fn(|| Some(crone.next_stanza()?.to_xml())).collect();
+    assert_eq!(received.iter().find(|xml| xml.contains("<error")), None);
+    assert_eq!(received.iter().filter(|xml| xml.contains("<subject")).count(), ROOMS);
 }
 
 testkit::across_nodes![
