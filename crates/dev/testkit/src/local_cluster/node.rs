@@ -209,8 +209,7 @@ impl Node {
 impl fmt::Display for Node {
     /// Formats the node as a row of the status table.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let [starttls, direct_tls, _, _, _, admin, _, cluster] =
-            self.ports().map(|port| format!("127.0.0.1:{port}"));
+        let [starttls, direct_tls, _, _, _, admin, _, cluster] = self.ports().map(|port| format!("127.0.0.1:{port}"));
         let pid = self.pid().map_or_else(|| "-".to_owned(), |pid| pid.to_string());
         let name = self.name();
         write!(
