@@ -217,7 +217,7 @@ impl Room {
         costs.charge(&cx, sender)?;
         match (recipient(&output), traffic.class, stanza.kind) {
             (Some(requester), TrafficClass::Response, _) => {
-                shared.rate_limiters.charge_response(&traffic, requester)?
+                shared.rate_limiters.charge_response(&traffic, requester)?;
             }
             (Some(target), TrafficClass::Directed, Kind::Iq(_)) => shared.rate_limiters.count_query(sender, target),
             _ => {}

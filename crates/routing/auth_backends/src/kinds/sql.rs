@@ -152,7 +152,7 @@ impl AuthBackend for Sql {
                 )),
                 Ok(_) => listing.disabled.push(name),
                 Err(error @ BackendError::UserSpecific(_)) => {
-                    listing.skipped.push(SkippedEntry::new(&name, error.text()))
+                    listing.skipped.push(SkippedEntry::new(&name, error.text()));
                 }
                 Err(error) => return Err(error),
             }

@@ -227,7 +227,7 @@ impl Converter<'_> {
             match conversion.apply(&value) {
                 Some(value) => parts.push(property(hearth_name, value)),
                 None if matches!(conversion, Networks) => {
-                    parts.push(unconvertible_restriction(openfire_name, hearth_name))
+                    parts.push(unconvertible_restriction(openfire_name, hearth_name));
                 }
                 None => self.report_skipped(
                     Category::Properties,
