@@ -13,7 +13,7 @@ pub enum LogOwner {
     Account(AccountId),
     /// A room, identified by its database ID. It owns the messages sent to it.
     Room(i64),
-    /// A host, which owns its [compliance archive](crate::Compliance). In these rows, `peer` is always the sender.
+    /// A host, which owns its [compliance archive](crate::ComplianceSettings). Here, `peer` is always the sender.
     Host(HostId),
 }
 
