@@ -26,7 +26,7 @@ async fn client(address: SocketAddr, jid: &str) -> Client {
 }
 
 /// Opens and immediately closes a stream to `host`, and returns everything the server sends.
-fn stream_response(address: SocketAddr, host: &str) -> Result<String> {
+pub(crate) fn stream_response(address: SocketAddr, host: &str) -> Result<String> {
     let mut stream = TcpStream::connect(address)?;
     stream.set_read_timeout(Some(TIMEOUT))?;
     let header = format!(

@@ -7,6 +7,7 @@ mod effects;
 mod integrations;
 mod matrix;
 mod offboarding;
+mod read_your_writes;
 mod resources;
 mod tokens;
 
