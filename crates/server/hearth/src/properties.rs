@@ -10,7 +10,7 @@ use base::settings::{Catalogue, CurrentProperties, Live};
 use ops::properties::Properties;
 use router::Router;
 use storage::ChangeSubscription;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -60,6 +60,8 @@ pub(crate) struct PropertyWatcher {
     pub(crate) settings: CurrentProperties,
     /// The property version that `settings` currently reflects.
     pub(crate) version: i64,
+    /// Publishes each applied version to the operations that are waiting for it.
+    pub(crate) applied_version: watch::Sender<i64>,
     /// Forces a reload after a change that does not bump the version in the database, such as a change to the
     /// properties pinned in the configuration file.
     pub(crate) reload_properties: Arc<Notify>,
@@ -102,8 +104,16 @@ impl PropertyWatcher {
             router.replace_hosts(hosts);
             // Update settings last, because services react by registering their domains for the current hosts.
             self.settings.replace(values);
+
+            let applied_version = self.applied_version.clone();
             tasks.spawn(stop.clone().run_until_cancelled_owned(async move {
-                router.notify_settings_changed().await;
+                // Tasks for successive versions can run out of order.
+                let publish =
+                    async { applied_version.send_modify(|applied| *applied = i64::max(*applied, latest_version)) };
+                // Publish after the first poll, in which the features register their services. Operations must not
+                // wait for the slow work that can follow, such as broadcasting a new message of the day.
+                tokio::join!(biased; router.notify_settings_changed(), publish);
+
                 Antispam::from_router(&router)
                     .blocklist
                     .refresh_with_retry(&router)

@@ -139,7 +139,8 @@ pub struct Call<'a> {
 }
 
 impl Services {
-    /// Checks the actor's role and the request's effects, writes the audit entry, and runs the operation.
+    /// Checks the actor's role and the request's effects, writes the audit entry, and runs the operation. If it
+    /// changes properties or hosts, this also waits for this node to apply them.
     ///
     /// # Errors
     /// Fails if the actor lacks permission, if the operation rejects the request, or on a database error.
@@ -197,6 +198,10 @@ impl<'a> Call<'a> {
                 Some(entry) => services.audit.record(actor, O::NAME, entry, work, O::outcome).await,
                 None => work.await,
             };
+            // This includes nested operations, because the outer one may rely on the change or have no route.
+            if result.is_ok() && O::ROUTE.is_mutating() {
+                services.properties.wait_until_applied().await;
+            }
             if let Err(OpsError::NodeUnreachable { node, name, .. }) = &mut result {
                 *name = NodeNames::read(services, actor).await.display_name(*node);
             }

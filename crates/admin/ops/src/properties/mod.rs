@@ -5,11 +5,13 @@
 //! - `effective`: resolving the value in effect and its source
 //! - `change`: setting and unsetting properties
 //! - `write`: authorizing and storing a change
+//! - `applied`: waiting for this node to apply a change
 //! - `read_modify_write`: read-modify-write updates
 //! - `history`: change history and undo
 //! - `data_loss`: confirmation for changes that delete data
 //! - `secrets`: encrypted values
 
+mod applied;
 mod change;
 mod data_loss;
 mod effective;
@@ -20,7 +22,7 @@ mod write;
 
 use std::{
     collections::{HashMap, HashSet},
-    sync::Arc,
+    sync::{Arc, OnceLock},
 };
 
 use ::cluster::secrets::SecretCipher;
@@ -29,6 +31,7 @@ use auth_backends::redact_urls;
 use base::settings::{Applies, Catalogue, Definition, Kind, Value, nearest};
 use parking_lot::Mutex;
 use storage::{Redaction, Scope, Storage};
+use tokio::sync::watch;
 
 use crate::{access::locked_out_ip, cluster, operation::prelude::*};
 
@@ -211,6 +214,8 @@ pub struct Properties {
     cipher: SecretCipher,
     /// Errors that were already logged, so that each is logged once.
     logged_errors: Arc<Mutex<HashSet<String>>>,
+    /// The latest version that this node has applied. Unset until the server starts applying changes.
+    applied_version: Arc<OnceLock<watch::Receiver<i64>>>,
 }
 
 /// Pinned properties, keyed by name. A property is pinned if the configuration file or an environment variable sets it,
@@ -250,6 +255,7 @@ impl Properties {
     ) -> Self {
         Self {
             logged_errors: Arc::default(),
+            applied_version: Arc::default(),
             storage,
             cipher,
             catalogue,

@@ -18,7 +18,10 @@ use im::proxy65::Proxy;
 use logins::Setup;
 use ops::{Services, sessions::LocalSessions};
 use rustls::ServerConfig;
-use tokio::{net::TcpListener, sync::Notify};
+use tokio::{
+    net::TcpListener,
+    sync::{Notify, watch},
+};
 use transport::{ConnectionLimiter, Listener};
 
 use super::{node::Node, store::Persistence, xmpp::XmppStack};
@@ -284,11 +287,15 @@ impl Startup<'_> {
             background,
             ..
         } = self;
+        let (applied_version, receiver) = watch::channel(persistence.properties_version);
+        persistence.properties.track_applied_version(receiver);
+
         let property_watcher = PropertyWatcher {
             changes: persistence.storage.cluster().changes(),
             properties: persistence.properties.clone(),
             settings: persistence.settings.clone(),
             version: persistence.properties_version,
+            applied_version,
             reload_properties: Arc::clone(reload_properties),
             domains: Arc::clone(&xmpp.certificate_manager.domains),
             authenticator: xmpp.server.authenticator.clone(),
