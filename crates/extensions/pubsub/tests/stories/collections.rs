@@ -1,5 +1,6 @@
 //! Collection nodes on a service (XEP-0248).
 
+use storage::{NodeOwner, NodeOwnerId};
 use testkit::test_router::Harness;
 
 use crate::{
@@ -205,4 +206,58 @@ async fn one_form_cannot_make_node_both_parent_and_child() {
     }
     let request = configure_request("a", &[("collection", "b"), ("children", "b")]);
     assert_eq!(send_iq(&mut juliet, &request).await, "not-allowed text invalid-options");
+}
+
+/// Ancestors are read without locks, so two cluster nodes that both act as the writer can commit a cycle.
+#[tokio::test]
+async fn stored_cycle_leaks_nothing_and_can_be_repaired() {
+    let detach = configure_request("a", &[("collection", "")]);
+    let delete = owner_set(SERVICE, "<delete node='a'/>");
+    for repair in [detach, delete] {
+        let harness = Harness::open().await;
+        let mut juliet = harness.online(JULIET).await;
+        let mut romeo = harness.online(ROMEO).await;
+        create(&mut juliet, "a", &[("node_type", "collection")]).await;
+        create(&mut juliet, "b", &[("node_type", "collection"), ("collection", "a")]).await;
+        create(
+            &mut juliet,
+            "private",
+            &[("collection", "b"), ("access_model", "whitelist")],
+        )
+        .await;
+        create(&mut juliet, "outside", &[("node_type", "collection")]).await;
+        let options = form(
+            "subscribe_options",
+            &[("subscription_type", "items"), ("subscription_depth", "all")],
+        );
+        let content = format!("<subscribe node='a' jid='romeo@localhost'/><options>{options}</options>");
+        assert_succeeds(&mut romeo, &set(SERVICE, &content)).await;
+        move_unchecked(&harness, "a", "b").await;
+
+        assert_succeeds(&mut juliet, &publish(SERVICE, "private", "1")).await;
+        romeo.receives_nothing();
+
+        // Both the ancestor walk and the descendant walk terminate.
+        let move_in = configure_request("outside", &[("collection", "b")]);
+        let move_out = configure_request("b", &[("collection", "outside")]);
+        for request in [&move_in, &move_out] {
+            assert_eq!(send_iq(&mut juliet, request).await, "not-allowed text invalid-options");
+        }
+
+        assert_succeeds(&mut juliet, &repair).await;
+        assert_succeeds(&mut juliet, &move_in).await;
+    }
+}
+
+/// Sets a node's parent directly in the database.
+async fn move_unchecked(harness: &Harness, node: &str, collection: &str) {
+    let owner = NodeOwner {
+        jid: "localhost".to_owned(),
+        id: NodeOwnerId::Service(harness.router.hosts().id("localhost").unwrap()),
+    };
+    let mut tx = harness.router.storage().pubsub().begin(&owner).await.unwrap();
+    let (node, _) = tx.lock_node(node, "").await.unwrap().unwrap();
+    let (collection, _) = tx.lock_node(collection, "").await.unwrap().unwrap();
+    tx.configure(&node, &node.config, Some(&collection)).await.unwrap();
+    tx.commit().await.unwrap();
 }
