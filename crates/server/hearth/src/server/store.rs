@@ -57,13 +57,14 @@ impl Persistence {
         };
         let storage = diagnostics::explain_open_error(&options, platform.open_storage(&options).await).await?;
         storage.clock_checks().check().await?;
+        // Read the version first, so that the property watcher notices any later change to hosts or properties.
+        let properties_version = storage.properties().version().await?;
         let hosts = storage.hosts().seed(&config.domains).await?;
         wiring::warn_about_missing_hosts(configuration, &hosts);
 
         let key_file = config.key_file().for_server();
         let cipher = key_file.cipher(&storage);
         let (properties, pinned_properties) = configuration.properties(&storage, &cipher);
-        let properties_version = storage.properties().version().await?;
         let settings = CurrentProperties::default();
         settings.replace(properties.values().await?);
         let database = storage.clone();
