@@ -104,11 +104,7 @@ fn interception_is_detected_and_login_cannot_be_replayed() -> Result<()> {
         let test = self_test(&server)?;
         assert_eq!(outcomes(&test), "PFSSSSSSS", "{test:#?}");
         assert!(
-            failed_step(&test).is_serious
-                && failed_step(&test)
-                    .message
-                    .to_string()
-                    .contains("does not belong to this server")
+            failed_step(&test).is_serious && failed_step(&test).message.to_string().contains("is not this server's")
         );
         assert_eq!(*proxy.captured.lock().unwrap(), "");
 
