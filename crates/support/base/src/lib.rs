@@ -7,8 +7,12 @@
 //! - [`logging`]: log output, levels and queries
 //! - [`random`]: cryptographically secure randomness
 //! - [`rpc`]: typed, transport-independent requests between nodes
+//! - [`blocking`], [`hash`] and [`failpoint`]: blocking work, hash tables and fault injection under simulation
 
 pub mod aliases;
+pub mod blocking;
+pub mod failpoint;
+pub mod hash;
 pub mod jobs;
 pub mod limits;
 pub mod logging;

@@ -47,6 +47,12 @@ impl Exporter {
         Ok(Self(handle))
     }
 
+    /// Creates an exporter that records nothing, for a server that shares its process with others.
+    #[must_use]
+    pub fn detached() -> Self {
+        Self(recorder().handle())
+    }
+
     /// Drains buffered histogram samples into their buckets. Call this every few seconds, or samples accumulate until
     /// the next scrape.
     pub fn upkeep(&self) {
