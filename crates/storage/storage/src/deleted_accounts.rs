@@ -58,7 +58,7 @@ impl Accounts {
     /// Waits out the [`QUARANTINE`] if an account with one of these names has just been deleted.
     pub(crate) async fn wait_for_quarantine(&self, host: HostId, localparts: &[&str]) -> Result<(), StorageError> {
         const RECENT: &str = "SELECT localpart FROM deleted_accounts WHERE host_id = ? AND deleted_at > ?";
-        if !self.db.kind().is_shared() {
+        if !self.db.is_shared() {
             return Ok(());
         }
         let since = crate::earlier(self.clock.now(), QUARANTINE);

@@ -148,6 +148,7 @@ pub use compliance::{BackfillMessage, ComplianceSettings, LegalHold};
 pub use console_sessions::{ConsoleLogin, ConsoleSession, ConsoleSessions, PendingConsoleLogin, SessionLimits};
 pub use correspondents::{Correspondent, Correspondents};
 pub use credentials::{Credentials, ScramKeys};
+pub use db::virtual_database;
 pub use db::{FailoverRisk, SlowStatement};
 pub use device_passwords::DevicePassword;
 pub use devices::{Device, DeviceActivity, DeviceId, Devices};

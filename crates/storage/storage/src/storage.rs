@@ -120,7 +120,7 @@ impl Storage {
         let clock_checks = ClockChecks::open(db.clone(), clock.clone(), Arc::clone(&ids)).await?;
         let log = log::start(db.clone(), Arc::clone(&ids), clock.clone(), options);
         let cluster_db = db.for_cluster();
-        let logins = match db.kind().is_shared() {
+        let logins = match db.is_shared() {
             true => LoginCache::for_outages(db.clone()),
             false => LoginCache::new(options.cache_logins),
         };
@@ -180,7 +180,7 @@ impl Storage {
     /// Returns which database engine is in use.
     #[must_use]
     pub fn kind(&self) -> DatabaseKind {
-        self.inner.db.kind()
+        self.inner.db.configured_kind()
     }
 
     /// Returns whether the database server has failed to respond to queries for several seconds.

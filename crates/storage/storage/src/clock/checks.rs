@@ -174,7 +174,7 @@ impl ClockChecks {
 
         // The database read its clock at some point during the query. SQLite has no clock of its own.
         let skew = system - row.int(0)? * 1000;
-        let agrees = !self.db.kind().is_shared() || (-MAX_SKEW..=MAX_SKEW + latency).contains(&skew);
+        let agrees = !self.db.is_shared() || (-MAX_SKEW..=MAX_SKEW + latency).contains(&skew);
         Ok(ClockReading {
             system,
             skew: if agrees { 0 } else { skew },

@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep};
 use super::connection_health::ConnectionHealth;
 use super::pool::{Pool, Purpose, Source};
 use super::primary::Primary;
-use super::{Db, requirements};
+use super::{Db, requirements, virtual_database};
 use crate::options::Target;
 use crate::{DatabaseKind, Options, StorageError};
 
@@ -54,7 +54,11 @@ impl Db {
     pub(crate) async fn connect(options: &Options) -> Result<Self, StorageError> {
         let health = Arc::new(ConnectionHealth::default());
         let target: Target = options.url.parse()?;
-        let kind = DatabaseKind::from_url(&options.url).expect("the URL was parsed");
+        let configured_kind = DatabaseKind::from_url(&options.url).expect("the URL was parsed");
+        let kind = match virtual_database::installed() {
+            Some(_) => DatabaseKind::Sqlite,
+            None => configured_kind,
+        };
         let pool_sizes = PoolSizes::new(kind, options.max_connections);
         let sqlite = |options, purpose, max| Pool::new(Source::Sqlite(Box::new(options)), purpose, max, &health);
         let (pool, readers) = match target {
@@ -72,6 +76,7 @@ impl Db {
         open_first_connection(&pool).await?;
         let db = Self {
             kind,
+            configured_kind,
             pool,
             readers,
             pool_sizes,
@@ -95,7 +100,7 @@ impl Db {
 
     fn with_dedicated_pool(&self, purpose: Purpose, max: usize) -> Self {
         let mut db = self.clone();
-        if self.kind.is_shared() {
+        if self.is_shared() {
             db.pool = Pool::new(self.pool.source().clone(), purpose, max, &self.health);
         }
         db

@@ -8,8 +8,10 @@
 //! as `BEGIN`, and restore the default when the transaction ends. This needs no privileges. It also protects the lock
 //! held during schema migrations, which outlives its transaction because DDL statements commit implicitly.
 
-use sqlx::{Connection as _, Executor as _, MySqlConnection, PgConnection, SqliteConnection};
+use sqlx::{AssertSqlSafe, Connection as _, Executor as _, MySqlConnection, PgConnection, SqliteConnection};
 
+use super::sql::number_placeholders;
+use super::virtual_database::VirtualConnection;
 use super::{Row, Sql, Value, bind_all};
 
 /// Makes the database end the session if the client stops sending statements or reading results.
@@ -85,6 +87,7 @@ pub(crate) enum Connection {
         has_pooler: bool,
     },
     Mysql(MySqlConnection),
+    Virtual(Box<dyn VirtualConnection>),
 }
 
 /// The part of a statement's result that the caller needs.
@@ -130,6 +133,27 @@ impl Connection {
                 run_query!(query, args, connection, fetch, Row::Postgres)
             }
             Self::Mysql(connection) => run_query!(sqlx::query(sql.mysql()), args, connection, fetch, Row::Mysql),
+            Self::Virtual(connection) => connection.query(&sql.sqlite().0, args).await?,
+        })
+    }
+
+    /// Runs a generated statement with `?` placeholders, and returns the number of affected rows.
+    pub(crate) async fn execute(&mut self, sql: impl sqlx::SqlSafeStr, args: &[Value<'_>]) -> Result<u64, sqlx::Error> {
+        let sql = sql.into_sql_str();
+        Ok(match self {
+            Self::Sqlite(connection) => bind_all!(sqlx::query(sql), args)
+                .execute(connection)
+                .await?
+                .rows_affected(),
+            Self::Postgres { connection, has_pooler } => {
+                let query = sqlx::query(AssertSqlSafe(number_placeholders(sql.as_str()))).persistent(!*has_pooler);
+                bind_all!(query, args).execute(connection).await?.rows_affected()
+            }
+            Self::Mysql(connection) => bind_all!(sqlx::query(sql), args)
+                .execute(connection)
+                .await?
+                .rows_affected(),
+            Self::Virtual(connection) => connection.query(sql.as_str(), args).await?.count,
         })
     }
 
@@ -139,6 +163,7 @@ impl Connection {
             Self::Sqlite(connection) => connection.execute(sql).await.map(drop),
             Self::Postgres { connection, .. } => connection.execute(sql).await.map(drop),
             Self::Mysql(connection) => connection.execute(sql).await.map(drop),
+            Self::Virtual(connection) => connection.query(sql, &[]).await.map(drop),
         }
     }
 
@@ -158,13 +183,14 @@ impl Connection {
             Self::Sqlite(connection) => connection.fetch_all(sql).await?.into_iter().next().map(Row::Sqlite),
             Self::Postgres { connection, .. } => connection.fetch_all(sql).await?.into_iter().next().map(Row::Postgres),
             Self::Mysql(connection) => connection.fetch_all(sql).await?.into_iter().next().map(Row::Mysql),
+            Self::Virtual(connection) => connection.query(sql.as_str(), &[]).await?.rows.into_iter().next(),
         })
     }
 
     /// Applies the session settings to a new connection.
     pub(super) async fn configure(&mut self) -> Result<(), sqlx::Error> {
         match self {
-            Self::Sqlite(_) | Self::Postgres { has_pooler: true, .. } => Ok(()),
+            Self::Sqlite(_) | Self::Virtual(_) | Self::Postgres { has_pooler: true, .. } => Ok(()),
             Self::Postgres { .. } => {
                 // JIT compilation takes longer than any of our statements.
                 self.optional_script("SET jit = off").await?;
@@ -184,7 +210,7 @@ impl Connection {
     /// Keeps a connection to a standby from writing once that standby is promoted.
     pub(super) async fn make_read_only(&mut self) -> Result<(), sqlx::Error> {
         match self {
-            Self::Sqlite(_) | Self::Postgres { has_pooler: true, .. } => Ok(()),
+            Self::Sqlite(_) | Self::Virtual(_) | Self::Postgres { has_pooler: true, .. } => Ok(()),
             Self::Postgres { .. } => self.script("SET default_transaction_read_only = on").await,
             Self::Mysql(_) => self.script("SET SESSION TRANSACTION READ ONLY").await,
         }
@@ -194,7 +220,7 @@ impl Connection {
     pub(super) fn begin_script(&self) -> &'static str {
         match self {
             // IMMEDIATE takes the write lock up front. Otherwise the first write could fail.
-            Self::Sqlite(_) => "BEGIN IMMEDIATE",
+            Self::Sqlite(_) | Self::Virtual(_) => "BEGIN IMMEDIATE",
             Self::Postgres { has_pooler: true, .. } => POSTGRES_POOLED_BEGIN,
             Self::Postgres { .. } => "BEGIN",
             Self::Mysql(_) => concat!(set_idle_timeouts!(mysql), "; BEGIN"),
@@ -204,7 +230,7 @@ impl Connection {
     /// Returns the script that begins a transaction with a consistent snapshot.
     pub(super) fn begin_snapshot_script(&self) -> &'static str {
         match self {
-            Self::Sqlite(_) => "BEGIN",
+            Self::Sqlite(_) | Self::Virtual(_) => "BEGIN",
             Self::Postgres { .. } => concat!(
                 "BEGIN ISOLATION LEVEL REPEATABLE READ, READ ONLY; ",
                 set_idle_timeouts!(postgres, "LOCAL")
@@ -219,7 +245,7 @@ impl Connection {
     /// Returns the script that commits a transaction.
     pub(super) fn commit_script(&self) -> &'static str {
         match self {
-            Self::Sqlite(_) | Self::Postgres { .. } => "COMMIT",
+            Self::Sqlite(_) | Self::Virtual(_) | Self::Postgres { .. } => "COMMIT",
             Self::Mysql(_) => concat!("COMMIT; ", reset_idle_timeouts!()),
         }
     }
@@ -229,7 +255,7 @@ impl Connection {
     pub(super) async fn roll_back(&mut self) -> Result<(), sqlx::Error> {
         match self {
             // SQLite reports an error if it has already ended the transaction.
-            Self::Sqlite(_) => self.optional_script("ROLLBACK").await,
+            Self::Sqlite(_) | Self::Virtual(_) => self.optional_script("ROLLBACK").await,
             Self::Postgres { .. } => self.script("ROLLBACK").await,
             Self::Mysql(_) => self.script(concat!("ROLLBACK; ", reset_idle_timeouts!())).await,
         }
@@ -245,6 +271,7 @@ impl Connection {
             Self::Sqlite(connection) => connection.ping().await,
             Self::Postgres { connection, .. } => connection.ping().await,
             Self::Mysql(connection) => connection.ping().await,
+            Self::Virtual(connection) => connection.query("SELECT 1", &[]).await.map(drop),
         }
     }
 
@@ -254,6 +281,7 @@ impl Connection {
             Self::Sqlite(connection) => connection.close().await,
             Self::Postgres { connection, .. } => connection.close().await,
             Self::Mysql(connection) => connection.close().await,
+            Self::Virtual(_) => Ok(()),
         }
     }
 }

@@ -20,6 +20,7 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use base::failpoint::Failpoint;
 use parking_lot::Mutex;
 use sqlx::AssertSqlSafe;
 
@@ -116,6 +117,7 @@ impl Epoch {
             Connection::Postgres { .. } => POSTGRES_INSTANCE,
             Connection::Mysql(_) if is_galera => &galera_instance(connection).await?,
             Connection::Mysql(_) => MYSQL_INSTANCE,
+            Connection::Virtual(_) => "instance_id()",
         };
 
         let (mut recorded, actual) = read(connection, instance, "").await?;
@@ -169,7 +171,11 @@ async fn start_epoch(connection: &mut Connection, instance: &str) -> Result<Epoc
     const RECORD: &str = "UPDATE database_epoch SET instance = ?, version_floor = ? WHERE id = 1";
     const SKIP_NODE_IDS: &str = "UPDATE cluster SET next_node_id = next_node_id + ? WHERE id = 1";
     connection.script(connection.begin_script()).await?;
-    let (mut recorded, actual) = read(connection, instance, "FOR UPDATE").await?;
+    let lock = match connection {
+        Connection::Postgres { .. } | Connection::Mysql(_) => "FOR UPDATE",
+        Connection::Sqlite(_) | Connection::Virtual(_) => "",
+    };
+    let (mut recorded, actual) = read(connection, instance, lock).await?;
 
     if recorded.instance != actual {
         let is_first = recorded.instance.is_empty();
@@ -196,9 +202,17 @@ async fn start_epoch(connection: &mut Connection, instance: &str) -> Result<Epoc
 ///
 /// The caller uses that value as the version floor. Backups preserve sequences, so it keeps increasing after a restore.
 async fn advance_sequences(connection: &mut Connection) -> Result<i64, StorageError> {
-    let gap = MIN_GAP + i64::from(u32::from_be_bytes(base::random::bytes()));
+    let gap = if Failpoint::ReuseIds.is_active() {
+        0
+    } else {
+        MIN_GAP + i64::from(u32::from_be_bytes(base::random::bytes()))
+    };
     let is_mysql = matches!(connection, Connection::Mysql(_));
-    let advance = if is_mysql { advance_mysql } else { advance_postgres };
+    let advance = match connection {
+        Connection::Postgres { .. } => advance_postgres,
+        Connection::Mysql(_) => advance_mysql,
+        Connection::Sqlite(_) | Connection::Virtual(_) => advance_sqlite,
+    };
 
     let mut script: String = GENERATED_COLUMNS
         .iter()
@@ -216,6 +230,14 @@ async fn advance_sequences(connection: &mut Connection) -> Result<i64, StorageEr
 fn advance_postgres(table: &str, column: &str, gap: i64) -> String {
     let sequence = format!("pg_get_serial_sequence('{table}', '{column}')");
     format!("SELECT setval({sequence}, nextval({sequence}) + {gap});")
+}
+
+/// SQLite creates a table's sequence only with its first row.
+fn advance_sqlite(table: &str, _column: &str, gap: i64) -> String {
+    format!(
+        "INSERT INTO sqlite_sequence SELECT '{table}', 0 WHERE '{table}' NOT IN (SELECT name FROM sqlite_sequence); \
+         UPDATE sqlite_sequence SET seq = seq + {gap} WHERE name = '{table}' RETURNING seq;"
+    )
 }
 
 /// Builds a script that reads and advances a table's `AUTO_INCREMENT` counter by inserting and deleting placeholder

@@ -5,8 +5,7 @@ use futures_util::{StreamExt, TryStreamExt};
 use sqlx::AssertSqlSafe;
 
 use super::pool::PooledConnection;
-use super::sql::number_placeholders;
-use super::{Connection, Db, Pool, Row, Value, bind_all, reject_nul};
+use super::{Connection, Db, Pool, Row, Value, reject_nul};
 use crate::{DatabaseKind, Options, StorageError};
 
 /// Access mode of a [`LongTransaction`].
@@ -85,20 +84,7 @@ impl LongTransaction {
     /// Runs a statement with `?` placeholders. `sql` must not contain untrusted identifiers.
     pub(crate) async fn execute(&mut self, sql: String, args: &[Value<'_>]) -> Result<u64, StorageError> {
         reject_nul(args)?;
-        Ok(match self.connection.connection() {
-            Connection::Sqlite(connection) => bind_all!(sqlx::query(AssertSqlSafe(sql)), args)
-                .execute(connection)
-                .await?
-                .rows_affected(),
-            Connection::Postgres { connection, has_pooler } => {
-                let query = sqlx::query(AssertSqlSafe(number_placeholders(&sql))).persistent(!*has_pooler);
-                bind_all!(query, args).execute(connection).await?.rows_affected()
-            }
-            Connection::Mysql(connection) => bind_all!(sqlx::query(AssertSqlSafe(sql)), args)
-                .execute(connection)
-                .await?
-                .rows_affected(),
-        })
+        Ok(self.connection.connection().execute(AssertSqlSafe(sql), args).await?)
     }
 
     /// Streams a result set of any size. `sql` must not contain untrusted identifiers.
@@ -110,6 +96,13 @@ impl LongTransaction {
                 convert_rows(sqlx::query(sql).persistent(false).fetch(connection), Row::Postgres)
             }
             Connection::Mysql(connection) => convert_rows(sqlx::query(sql).fetch(connection), Row::Mysql),
+            Connection::Virtual(connection) => {
+                let rows = async move {
+                    let output = connection.query(&sql.0, &[]).await?;
+                    Ok::<_, StorageError>(futures_util::stream::iter(output.rows.into_iter().map(Ok)))
+                };
+                Box::pin(futures_util::stream::once(rows).try_flatten())
+            }
         }
     }
 

@@ -23,6 +23,7 @@ mod row;
 mod sql;
 mod transaction;
 mod value;
+pub mod virtual_database;
 
 use std::future::Future;
 use std::sync::Arc;
@@ -55,7 +56,10 @@ const OUTAGE_POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Handle to an open database. Clones share the same pools.
 #[derive(Clone)]
 pub(crate) struct Db {
+    /// The SQL dialect. It differs from `configured_kind` only on a [`virtual_database`].
     kind: DatabaseKind,
+    /// The database that the URL names.
+    configured_kind: DatabaseKind,
     /// The main pool. For SQLite, this holds the single writer connection.
     pub(crate) pool: Pool,
     /// SQLite reader connections, which WAL mode lets run concurrently with the writer.
@@ -70,6 +74,15 @@ pub(crate) struct Db {
 impl Db {
     pub(crate) fn kind(&self) -> DatabaseKind {
         self.kind
+    }
+
+    pub(crate) fn configured_kind(&self) -> DatabaseKind {
+        self.configured_kind
+    }
+
+    /// Returns whether other nodes may use this database too.
+    pub(crate) fn is_shared(&self) -> bool {
+        self.configured_kind.is_shared()
     }
 
     /// Returns the object that tracks which database server is the primary, or `None` for SQLite.
@@ -198,7 +211,7 @@ impl Db {
     /// queries left over from the outage are canceled once the database responds again.
     pub(crate) fn record_timeout(&self, since: Instant) {
         // SQLite runs in this process, so it is never unreachable. A slow statement only delays the others.
-        if self.kind.is_shared() {
+        if self.is_shared() {
             self.health.record_timeout(since);
         }
     }

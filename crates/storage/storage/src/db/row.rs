@@ -6,6 +6,7 @@ use sqlx::postgres::PgRow;
 use sqlx::sqlite::SqliteRow;
 use sqlx::{MySql, Postgres, Row as _, Sqlite};
 
+use super::virtual_database::{Datum, FromDatum};
 use crate::{AccountId, LogId, StorageError};
 
 /// A result row whose columns are `bigint`, text or bytes.
@@ -16,17 +17,22 @@ pub(crate) enum Row {
     Sqlite(SqliteRow),
     Postgres(PgRow),
     Mysql(MySqlRow),
+    Virtual(Vec<Datum>),
 }
 
 impl Row {
     fn get<'r, T>(&'r self, column: usize) -> Result<T, StorageError>
     where
-        T: sqlx::Decode<'r, Sqlite> + sqlx::Decode<'r, Postgres> + sqlx::Decode<'r, MySql>,
+        T: sqlx::Decode<'r, Sqlite> + sqlx::Decode<'r, Postgres> + sqlx::Decode<'r, MySql> + FromDatum,
     {
         Ok(match self {
             Self::Sqlite(row) => row.try_get_unchecked(column),
             Self::Postgres(row) => row.try_get_unchecked(column),
             Self::Mysql(row) => row.try_get_unchecked(column),
+            Self::Virtual(row) => row
+                .get(column)
+                .and_then(T::from_datum)
+                .ok_or_else(|| sqlx::Error::Decode(format!("unexpected value in column {column}").into())),
         }?)
     }
 

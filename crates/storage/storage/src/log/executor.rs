@@ -44,7 +44,7 @@ impl BatchExecutor {
 
     /// Returns whether other processes may write to the same tables concurrently.
     pub(super) fn has_other_writers(&self) -> bool {
-        self.db.kind().is_shared()
+        self.db.is_shared()
     }
 
     /// Atomically writes messages, integration events (such as those sent to webhooks) and deferred updates: acks,
@@ -123,10 +123,10 @@ impl BatchExecutor {
                     connection,
                     has_pooler: false,
                 } => Some(postgres::write_batch(&self.db, connection, false, messages, &updates.acks).await),
-                Connection::Sqlite(connection)
+                connection @ (Connection::Sqlite(_) | Connection::Virtual(_))
                     if updates.is_empty() && MultiRowStatements::fits_one_statement(messages) =>
                 {
-                    Some(self.db.with_timeout(self.multi_row.insert(connection, messages)).await)
+                    Some(self.multi_row.write(&self.db, connection, messages, &[]).await)
                 }
                 _ => None,
             };
@@ -152,8 +152,9 @@ impl BatchExecutor {
         let db = &self.db;
         let acks = &updates.acks;
         let written = match tx.connection.connection() {
-            Connection::Sqlite(connection) => self.multi_row.write_sqlite(db, connection, messages, acks).await,
-            Connection::Mysql(connection) => self.multi_row.write_mysql(db, connection, messages, acks).await,
+            connection @ (Connection::Sqlite(_) | Connection::Mysql(_) | Connection::Virtual(_)) => {
+                self.multi_row.write(db, connection, messages, acks).await
+            }
             Connection::Postgres { connection, has_pooler } => {
                 postgres::write_batch(db, connection, *has_pooler, messages, acks).await
             }

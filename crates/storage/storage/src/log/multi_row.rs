@@ -6,11 +6,10 @@
 use std::fmt::Write as _;
 use std::sync::Arc;
 
-use jiff::Timestamp;
-use sqlx::{AssertSqlSafe, Database, MySql, Sqlite, SqliteConnection};
+use sqlx::AssertSqlSafe;
 
 use super::{LogOwner, StoredMessage};
-use crate::db::Db;
+use crate::db::{Connection, Db, Value, args};
 use crate::{LogId, StorageError};
 
 /// Row counts for which statements are generated. Each is prepared once, and a few of them can cover any batch. Small
@@ -29,66 +28,33 @@ pub(super) struct MultiRowStatements {
 /// Pairs of row count and SQL, largest first.
 type SqlByRowCount = Vec<(usize, Arc<str>)>;
 
-/// Binds rows to an `INSERT`. This is a macro because each driver has its own types.
-macro_rules! bind_rows {
-    ($driver:ty, $sql:expr, $rows:expr) => {
-        $rows.iter().fold(sqlx::query::<$driver>($sql), |insert, row| {
-            let (owner_kind, owner_id) = row.owner.columns();
-            insert
-                .bind(row.id.raw())
-                .bind(owner_kind)
-                .bind(owner_id)
-                .bind(row.peer.as_str())
-                .bind(row.peer_resource.as_str())
-                .bind(row.direction.column())
-                .bind(row.stanza.as_ref())
-                .bind(i64::from(row.is_archived))
-                .bind(i64::from(row.is_delivered))
-                .bind(row.expires_at.map(Timestamp::as_microsecond))
-        })
-    };
+/// Returns the parameters of an `INSERT`.
+fn row_params(rows: &[StoredMessage]) -> Vec<Value<'_>> {
+    let params = rows.iter().flat_map(|row| {
+        let (owner_kind, owner_id) = row.owner.columns();
+        *args![
+            row.id,
+            owner_kind,
+            owner_id,
+            row.peer.as_str(),
+            row.peer_resource.as_str(),
+            row.direction.column(),
+            row.stanza.as_ref(),
+            row.is_archived,
+            row.is_delivered,
+            row.expires_at,
+        ]
+    });
+    params.collect()
 }
 
-/// Binds `(owner, id)` keys to a statement.
-macro_rules! bind_keys {
-    ($driver:ty, $sql:expr, $keys:expr) => {
-        $keys.iter().fold(sqlx::query::<$driver>($sql), |query, (owner, id)| {
-            let (owner_kind, owner_id) = owner.columns();
-            query.bind(id.raw()).bind(owner_kind).bind(owner_id)
-        })
-    };
-}
-
-/// Defines the method `$name`, which writes a batch through the sqlx driver `$driver`.
-macro_rules! define_write_batch {
-    ($name:ident, $driver:ty) => {
-        /// Inserts rows and applies acks within the caller's transaction.
-        pub(super) async fn $name(
-            &self,
-            db: &Db,
-            connection: &mut <$driver as Database>::Connection,
-            rows: &[StoredMessage],
-            acks: &[(LogOwner, LogId)],
-        ) -> Result<(), StorageError> {
-            for (sql, chunk) in split_by_size(&self.inserts, rows) {
-                let insert = bind_rows!($driver, sql, chunk);
-                db.with_timeout(insert.execute(&mut *connection)).await?;
-            }
-            let chunks = split_by_size(&self.deletes, acks).zip(split_by_size(&self.mark_delivered, acks));
-            for ((delete, chunk), (update, _)) in chunks {
-                let delete = bind_keys!($driver, delete, chunk);
-                let deleted = db
-                    .with_timeout(delete.execute(&mut *connection))
-                    .await?
-                    .rows_affected();
-                if deleted < chunk.len() as u64 {
-                    let update = bind_keys!($driver, update, chunk);
-                    db.with_timeout(update.execute(&mut *connection)).await?;
-                }
-            }
-            Ok(())
-        }
-    };
+/// Returns the parameters of a statement that selects rows by key.
+fn key_params(keys: &[(LogOwner, LogId)]) -> Vec<Value<'static>> {
+    let params = keys.iter().flat_map(|(owner, id)| {
+        let (owner_kind, owner_id) = owner.columns();
+        *args![*id, owner_kind, owner_id]
+    });
+    params.collect()
 }
 
 impl MultiRowStatements {
@@ -105,24 +71,31 @@ impl MultiRowStatements {
         }
     }
 
-    define_write_batch!(write_sqlite, Sqlite);
-    define_write_batch!(write_mysql, MySql);
-
-    /// Returns whether [`MultiRowStatements::insert`] writes `rows` in a single statement, and therefore atomically.
-    pub(super) fn fits_one_statement(rows: &[StoredMessage]) -> bool {
-        ROW_COUNTS.contains(&rows.len())
-    }
-
-    /// Inserts rows without a transaction.
-    pub(super) async fn insert(
+    /// Inserts rows and applies acks. This needs a transaction to be atomic, unless it takes only one statement.
+    pub(super) async fn write(
         &self,
-        connection: &mut SqliteConnection,
+        db: &Db,
+        connection: &mut Connection,
         rows: &[StoredMessage],
-    ) -> Result<(), sqlx::Error> {
+        acks: &[(LogOwner, LogId)],
+    ) -> Result<(), StorageError> {
         for (sql, chunk) in split_by_size(&self.inserts, rows) {
-            bind_rows!(Sqlite, sql, chunk).execute(&mut *connection).await?;
+            db.with_timeout(connection.execute(sql, &row_params(chunk))).await?;
+        }
+        let chunks = split_by_size(&self.deletes, acks).zip(split_by_size(&self.mark_delivered, acks));
+        for ((delete, chunk), (update, _)) in chunks {
+            let keys = key_params(chunk);
+            let deleted = db.with_timeout(connection.execute(delete, &keys)).await?;
+            if deleted < chunk.len() as u64 {
+                db.with_timeout(connection.execute(update, &keys)).await?;
+            }
         }
         Ok(())
+    }
+
+    /// Returns whether [`MultiRowStatements::write`] inserts `rows` in a single statement, and therefore atomically.
+    pub(super) fn fits_one_statement(rows: &[StoredMessage]) -> bool {
+        ROW_COUNTS.contains(&rows.len())
     }
 }
 

@@ -28,7 +28,7 @@ pub(super) async fn run(db: Db, queue: Arc<Queue>) {
         writer.write(batch).await;
     }
     // On SQLite, the connection is shared with all other writers and must stay open.
-    if db.kind().is_shared() {
+    if db.is_shared() {
         db.close().await;
     }
 }

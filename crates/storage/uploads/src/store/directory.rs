@@ -11,7 +11,6 @@ use std::{
 
 use bytes::{Bytes, BytesMut};
 use futures_util::{StreamExt, stream};
-use tokio::task::spawn_blocking;
 
 use super::{READ_BYTES, StoreError, file_writer::FileWriter};
 use crate::Content;
@@ -108,7 +107,7 @@ async fn fill(file: File, mut buffer: BytesMut, position: u64) -> io::Result<(Fi
         buffer.truncate(length);
         return Ok((file, buffer));
     }
-    let reading = spawn_blocking(move || {
+    let reading = base::blocking::spawn(move || {
         file.read_exact_at(&mut buffer, position)?;
         Ok((file, buffer))
     });

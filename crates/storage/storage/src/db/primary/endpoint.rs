@@ -4,7 +4,7 @@ use sqlx::ConnectOptions as _;
 use sqlx::mysql::MySqlConnectOptions;
 use sqlx::postgres::PgConnectOptions;
 
-use crate::db::{Connection, encryption};
+use crate::db::{Connection, encryption, virtual_database};
 
 /// Selects PostgreSQL's timeline ID, which is the first eight hex digits of the current WAL file name.
 pub(super) const TIMELINE: &str = "SELECT substr(pg_walfile_name(pg_current_wal_lsn()), 1, 8)";
@@ -45,6 +45,17 @@ impl Candidate {
 impl Endpoint {
     /// Connects and probes the server. `index` is this endpoint's position in the URL.
     pub(super) async fn open(&self, index: usize) -> Result<Candidate, sqlx::Error> {
+        if let Some(database) = virtual_database::installed() {
+            let connection = database.connect(index).await?;
+            let timeline = connection.timeline();
+            return Ok(Candidate {
+                index,
+                connection: Connection::Virtual(connection),
+                is_writable: timeline.is_some(),
+                is_galera: false,
+                timeline: timeline.unwrap_or(0),
+            });
+        }
         match self {
             Self::Postgres { options, keeps_session } => open_postgres(index, options, *keeps_session).await,
             Self::Mysql(options) => open_mysql(index, options).await,
