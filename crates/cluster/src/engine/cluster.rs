@@ -301,7 +301,7 @@ impl Cluster {
         let runtime = self.runtime.lock().take();
         if let Some(runtime) = runtime {
             // Joining the worker threads blocks. A panic can be ignored, since it ends the thread as well.
-            let _ = tokio::task::spawn_blocking(move || runtime.shutdown_timeout(SHUTDOWN_TIMEOUT)).await;
+            let _ = base::blocking::spawn(move || runtime.shutdown_timeout(SHUTDOWN_TIMEOUT)).await;
         }
     }
 }

@@ -56,9 +56,7 @@ pub(super) async fn load_keys(registry: storage::Cluster, secret: Option<String>
 
 /// Runs `work` on a blocking thread, since key derivation takes a large fraction of a second.
 async fn run_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, KeysError> {
-    tokio::task::spawn_blocking(work)
-        .await
-        .map_err(|_| KeysError::Interrupted)
+    base::blocking::spawn(work).await.map_err(|_| KeysError::Interrupted)
 }
 
 #[cfg(test)]

@@ -8,6 +8,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use base::failpoint::Failpoint;
 use bytes::Bytes;
 use storage::GroupId;
 use tokio::time::{Instant, sleep};
@@ -64,6 +65,11 @@ impl Driver {
                 Some((consensus, links)) => leave_group(&consensus, &links, &registry, timeout).await,
                 None => None,
             };
+            if Failpoint::LingerAfterLeaving.is_active()
+                && let Some(group) = former_group
+            {
+                let _ = registry.remove_member(group, me.0).await;
+            }
             // The driver may have stopped.
             let _ = inbox.send(Input::Left(me)).await;
 

@@ -6,7 +6,7 @@ use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener};
 use std::sync::Arc;
 
-use foldhash::fast::RandomState;
+use base::hash::RandomState;
 use nix::ifaddrs::getifaddrs;
 use parking_lot::Mutex;
 use socket2::{Domain, Protocol, Socket, Type};

@@ -6,6 +6,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use base::failpoint::Failpoint;
 use bytes::Bytes;
 
 /// Maximum number of unacknowledged messages per peer: a third of a second's worth at 50,000 messages per second.
@@ -38,7 +39,12 @@ impl Window {
     /// Appends a message and returns how long the sender should pause. Hands the message back if the window is full or
     /// closed.
     pub(crate) fn push(&mut self, message: Bytes) -> Result<Duration, Bytes> {
-        if self.closed || self.messages.len() >= WINDOW_MESSAGES || self.bytes + message.len() > WINDOW_BYTES {
+        let capacity = if Failpoint::FullLinks.is_active() {
+            4
+        } else {
+            WINDOW_MESSAGES
+        };
+        if self.closed || self.messages.len() >= capacity || self.bytes + message.len() > WINDOW_BYTES {
             return Err(message);
         }
         self.bytes += message.len();

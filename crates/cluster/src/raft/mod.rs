@@ -20,6 +20,7 @@ mod network;
 mod proposals;
 mod reconcile;
 mod rounds;
+mod runtime;
 #[cfg(test)]
 mod simulation_tests;
 mod store;
@@ -38,6 +39,7 @@ openraft::declare_raft_types!(
         R = Vec<Outcome>,
         Node = openraft::EmptyNode,
         SnapshotData = StateSnapshot,
+        AsyncRuntime = runtime::Runtime,
 );
 
 type Raft = openraft::Raft<Types>;

@@ -4,7 +4,8 @@
 use std::hash::BuildHasher;
 use std::sync::Arc;
 
-use foldhash::fast::{FixedState, RandomState};
+use base::hash::RandomState;
+use foldhash::fast::FixedState;
 use hashbrown::HashTable;
 
 use super::record::{EntryRef, Record};
