@@ -208,7 +208,7 @@ impl BackupManager {
         let location = directory.display().to_string();
 
         // I/O on a mounted directory can hang, so keep it off the async workers.
-        let scan = tokio::task::spawn_blocking(move || {
+        let scan = base::blocking::spawn(move || {
             let missing = local_backups
                 .into_iter()
                 .filter(|(_, path)| matches!(path.try_exists(), Ok(false)));

@@ -53,7 +53,7 @@ impl LocalCertificates for CertificateManager {
         let manager = self.clone();
         Box::pin(async move {
             // File I/O, fsync and RSA key generation all block.
-            let result = tokio::task::spawn_blocking(move || manager.perform(action)).await;
+            let result = base::blocking::spawn(move || manager.perform(action)).await;
             result.unwrap_or_else(|_| Err(reject_without_field(text!("unexpected error; see the log"))))
         })
     }

@@ -63,7 +63,7 @@ impl SharedCertificates {
         let manager = self.certificates.clone();
         let stored = stored.clone();
         // Writing the files and calling fsync are blocking operations.
-        let installed = tokio::task::spawn_blocking(move || {
+        let installed = base::blocking::spawn(move || {
             manager.install_shared(&stored.domain, &stored.chain, key.reveal(), &version(&stored))
         });
         let installed = installed

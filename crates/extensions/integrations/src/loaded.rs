@@ -11,7 +11,7 @@ use std::{
 };
 
 use aws_lc_rs::hmac;
-use foldhash::HashMap;
+use base::hash::HashMap;
 use i18n::{Text, text};
 use jiff::Timestamp;
 use parking_lot::Mutex;

@@ -12,7 +12,7 @@ use std::{
 };
 
 use auth::{LoginAttempt, PolicyRejection, Screening};
-use foldhash::HashMap;
+use base::hash::HashMap;
 use protocol::{
     Child, Condition, ErrorType, IqType, Jid, Kind, MessageType, PresenceType, Stanza, StanzaError, ns,
     xep::http_upload,

@@ -5,8 +5,8 @@
 
 use std::sync::Arc;
 
+use base::hash::HashMap;
 use cluster::{Cluster, Event};
-use foldhash::HashMap;
 use parking_lot::Mutex;
 use router::{Context, Feature, Providers, Router, Session, SessionEntry, async_trait};
 use storage::events::{EventData, EventType, ServerData, SessionData};

@@ -6,8 +6,8 @@
 
 use std::{sync::Arc, time::Duration};
 
+use base::hash::HashMap;
 use cluster::{ClaimOutcome, Claims, ClusteredCache, tables};
-use foldhash::HashMap;
 use router::Router;
 use storage::{LogId, StorageError, events::Filter};
 use tokio::{

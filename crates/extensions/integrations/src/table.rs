@@ -9,7 +9,7 @@ use std::{
     ops::{BitAnd, BitOrAssign, Range},
 };
 
-use foldhash::HashMap;
+use base::hash::HashMap;
 use protocol::Jid;
 use transport::Network;
 

@@ -51,7 +51,7 @@ pub(crate) struct KeyDerivationParams {
 
 impl KeyDerivationPool {
     pub(crate) fn new() -> Self {
-        let cores = std::thread::available_parallelism().map_or(1, usize::from);
+        let cores = base::blocking::parallelism();
         Self {
             cores: Arc::new(Semaphore::new(cores)),
             waiting: AtomicUsize::new(0),
@@ -87,7 +87,7 @@ impl KeyDerivationPool {
             drop(core);
             keys
         };
-        let keys = tokio::task::spawn_blocking(work)
+        let keys = base::blocking::spawn(work)
             .await
             .expect("key derivation does not panic");
         drop(caller);

@@ -37,7 +37,7 @@ pub(crate) struct PasswordChecker {
 
 impl PasswordChecker {
     pub(crate) fn new(types: Vec<String>) -> Self {
-        let cpus = std::thread::available_parallelism().map_or(1, usize::from);
+        let cpus = base::blocking::parallelism();
         Self {
             types: types.into(),
             cpu_permits: Arc::new(Semaphore::new(cpus.div_ceil(2))),
@@ -59,7 +59,7 @@ impl PasswordChecker {
         let password = password.to_owned();
         let stored = stored.to_owned();
         let permit = Arc::clone(&self.cpu_permits).acquire_owned().await;
-        let result = tokio::task::spawn_blocking(move || {
+        let result = base::blocking::spawn(move || {
             let _permit = permit;
             verify(&types, &password, &stored)
         });

@@ -9,7 +9,7 @@ use std::{
     },
 };
 
-use foldhash::fast::RandomState;
+use base::hash::RandomState;
 use parking_lot::{Mutex, RwLock};
 use protocol::Jid;
 use smallvec::SmallVec;

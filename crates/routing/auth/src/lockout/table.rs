@@ -11,7 +11,7 @@ const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Holds at most `capacity` entries, each with its own expiry time.
 pub(super) struct Table<K, V> {
-    entries: HashMap<K, Entry<V>, foldhash::quality::RandomState>,
+    entries: HashMap<K, Entry<V>, base::hash::RandomState>,
     capacity: usize,
     swept_at: Timestamp,
 }

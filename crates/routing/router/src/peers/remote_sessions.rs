@@ -11,7 +11,7 @@ use std::{
     },
 };
 
-use foldhash::fast::RandomState;
+use base::hash::RandomState;
 use hashbrown::{HashTable, hash_table::Entry};
 use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 use protocol::Jid;

@@ -29,6 +29,7 @@ use std::{
 };
 
 use async_trait::async_trait;
+use base::failpoint::Failpoint;
 use parking_lot::Mutex;
 use storage::{AccountId, Invalidation, JournalCursor, Storage, StorageError};
 use tokio::time::sleep;
@@ -105,8 +106,8 @@ impl StaleSet {
         let sessions = cx.router.directory().all();
         accounts.extend(sessions.iter().map(|session| session.account.clone()));
         accounts.retain(|account| !account.is_anonymous && self.includes(kind(account.id)));
-        accounts.sort_unstable_by_key(Arc::as_ptr);
-        accounts.dedup_by(|one, other| Arc::ptr_eq(one, other));
+        let mut seen = HashSet::new();
+        accounts.retain(|account| seen.insert(Arc::as_ptr(account)));
         accounts
     }
 }
@@ -138,6 +139,9 @@ impl Resync {
     /// # Errors
     /// Fails on a database error. No change is lost, because the next run repeats the work.
     pub async fn run(&self, cx: &Context) -> Result<(), StorageError> {
+        if Failpoint::SkipResync.is_active() {
+            return Ok(());
+        }
         let mut progress = self.progress.lock().await;
         let journal = cx.storage().journal();
         let mut changes = with_database_timeout(journal.read(&mut progress.cursor)).await?;

@@ -8,7 +8,7 @@ use std::{
     sync::Arc,
 };
 
-use foldhash::fast::RandomState;
+use base::hash::RandomState;
 use protocol::Jid;
 use smallvec::SmallVec;
 use storage::{AccountGroupId, SharedGroup, SharedGroups, ShownTo};
