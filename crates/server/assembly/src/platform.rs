@@ -3,7 +3,10 @@
 use std::{cell::Cell, marker::PhantomData, sync::Arc};
 
 use auth::{Authenticator, Random, SystemRandom, TokenPepper};
-use storage::{Clock, Options, Storage, StorageError, SystemClock};
+use storage::{
+    Clock, Options, Storage, StorageError, SystemClock,
+    virtual_database::{self, VirtualDatabase},
+};
 use tokio::{
     runtime::{Handle, RuntimeFlavor},
     time::Instant,
@@ -27,6 +30,8 @@ pub struct Platform {
     pub random: Arc<dyn Random>,
     /// Replaces TCP for listeners, s2s and cluster links once the platform is installed.
     pub network: Option<Arc<dyn VirtualNetwork>>,
+    /// Replaces the connections to PostgreSQL or MySQL once the platform is installed.
+    pub database: Option<Arc<dyn VirtualDatabase>>,
     /// Runtime for the cluster engine. If `None`, the engine gets dedicated threads so that load cannot delay lease
     /// renewals. An installed platform always uses the caller's runtime.
     pub cluster_runtime: Option<Handle>,
@@ -40,6 +45,7 @@ impl Platform {
             clock: Arc::new(SystemClock),
             random: Arc::new(SystemRandom),
             network: None,
+            database: None,
             cluster_runtime: None,
         }
     }
@@ -66,7 +72,15 @@ impl Platform {
         let random = Arc::clone(&self.random);
         base::random::substitute_random(Some(Box::new(move |buffer: &mut [u8]| random.fill(buffer))));
         transport::substitute_network(self.network.clone());
+        virtual_database::substitute_database(self.database.clone());
+        base::blocking::substitute_thread_pool(true);
         PlatformGuard(PhantomData)
+    }
+
+    /// Returns whether the server runs on a simulated machine, and so must not inspect or listen on the real one.
+    #[must_use]
+    pub fn is_simulated(&self) -> bool {
+        self.network.is_some()
     }
 
     /// Selects the runtime for the cluster engine.
@@ -127,6 +141,8 @@ impl Drop for PlatformGuard {
         cluster::substitute_lease_clock(None);
         base::random::substitute_random(None);
         transport::substitute_network(None);
+        virtual_database::substitute_database(None);
+        base::blocking::substitute_thread_pool(false);
         IS_INSTALLED.set(false);
     }
 }
@@ -169,6 +185,7 @@ mod tests {
             clock: Arc::new(FixedSource),
             random: Arc::new(FixedSource),
             network: None,
+            database: None,
             cluster_runtime: Some(Handle::current()),
         };
         let storage = platform.open_storage(&Options::new("sqlite::memory:")).await.unwrap();

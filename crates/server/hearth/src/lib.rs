@@ -7,6 +7,7 @@
 //! - `cluster` carries administrative RPCs between nodes.
 //! - `console` provides services to the admin console, and `install` to the setup wizard.
 //! - `maintenance` tracks readiness for `/readyz`. `node_metrics` and `latency` measure load and detect a slow node.
+//! - [`embedded`] lets the simulator run several servers in its own process.
 //! - `links` wires up file uploads and invitations.
 
 mod cluster;
@@ -15,6 +16,7 @@ pub mod config;
 mod console;
 mod control;
 mod deployment;
+pub mod embedded;
 mod failed_nodes;
 mod host_services;
 mod install;

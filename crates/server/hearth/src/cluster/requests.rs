@@ -118,7 +118,7 @@ pub(super) fn register(
                 return logs.page(&filter);
             }
             // File I/O blocks.
-            let page = tokio::task::spawn_blocking(move || logs.page(&filter));
+            let page = base::blocking::spawn(move || logs.page(&filter));
             page.await.map_err(|_| text!("failed to read the log file"))?
         }
     });
@@ -148,7 +148,7 @@ pub(super) fn register(
         let caches = all_caches.clone();
         async move {
             // The search scans the whole cache, so keep it off the async workers.
-            let page = tokio::task::spawn_blocking(move || search_entries(&caches, filter));
+            let page = base::blocking::spawn(move || search_entries(&caches, filter));
             page.await.map_err(|_| text!("failed to read the cache"))
         }
     });

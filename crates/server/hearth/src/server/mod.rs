@@ -47,6 +47,8 @@ pub(crate) struct Server {
     pub(crate) node: assembly::Node,
     pub(crate) storage: Storage,
     pub(crate) readiness: Arc<Readiness>,
+    /// The REST API, without authentication.
+    pub(crate) api: api::LocalApi,
     /// The setup wizard.
     pub(crate) setup: Setup,
     pub(crate) web_client: WebClient,
@@ -75,8 +77,11 @@ impl Server {
         data_dir.create()?;
         let lock = data_dir.lock_for_server().await?;
         // Bind the control socket first, so that commands can connect as soon as clients can.
-        let control_server =
-            ControlServer::bind(&data_dir.control_socket()).context("failed to create the control socket")?;
+        let control_server = if platform.is_simulated() {
+            None
+        } else {
+            Some(ControlServer::bind(&data_dir.control_socket()).context("failed to create the control socket")?)
+        };
 
         // Bind the listeners before opening the database. Otherwise a port conflict would leave behind an empty
         // database that later commands would pick up.
@@ -143,9 +148,14 @@ impl Server {
         node.core.serve_remote_servers(listeners.s2s, listeners.s2s_tls);
         node.core.serve_components(listeners.components);
         startup.serve_public_http(&admin_services, listeners.http, listeners.http_tls)?;
-        startup.start_background_tasks(&admin_services, limiter, exporter, &logs);
+        startup.start_background_tasks(&admin_services, exporter);
+        if !platform.is_simulated() {
+            startup.start_machine_monitors(&admin_services, limiter, &logs);
+        }
         readiness.set_ready("server");
-        background.spawn(|stop| control_server.serve(admin.control_api, stop));
+        if let Some(control_server) = control_server {
+            background.spawn(|stop| control_server.serve(admin.control_api.clone(), stop));
+        }
 
         let reloader = Reloader {
             sources,
@@ -164,6 +174,7 @@ impl Server {
             node: node.core,
             storage: persistence.storage,
             readiness,
+            api: admin.control_api,
             setup: admin.setup,
             web_client: admin_services.web_client.clone(),
             reloader,

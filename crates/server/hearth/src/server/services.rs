@@ -381,16 +381,9 @@ impl Startup<'_> {
         });
     }
 
-    /// Starts the routing and integration tasks, the scheduled jobs and the health monitors.
-    pub(super) fn start_background_tasks(
-        &self,
-        admin_services: &Arc<Services>,
-        limiter: Arc<ConnectionLimiter>,
-        exporter: Exporter,
-        logs: &Arc<Logs>,
-    ) {
+    /// Starts the routing and integration tasks, the scheduled jobs and the tasks that track readiness.
+    pub(super) fn start_background_tasks(&self, admin_services: &Arc<Services>, exporter: Exporter) {
         let Self {
-            configuration,
             persistence,
             xmpp,
             node,
@@ -409,6 +402,27 @@ impl Startup<'_> {
         xmpp.integrations.watch_cluster(&xmpp.server.router, &node.core.cluster);
         background.spawn_until_stopped(node.health.clone().watch_clock(storage()));
         self.start_jobs(admin_services);
+        background.spawn(|stop| maintenance::watch_database(storage(), exporter, readiness(), stop));
+        background.spawn(|stop| maintenance::watch_membership(node.core.cluster.watch(), readiness(), stop));
+    }
+
+    /// Starts the monitors behind the health warnings and load metrics. They depend on the real machine's disk, memory
+    /// and network, so a simulation omits them.
+    pub(super) fn start_machine_monitors(
+        &self,
+        admin_services: &Arc<Services>,
+        limiter: Arc<ConnectionLimiter>,
+        logs: &Arc<Logs>,
+    ) {
+        let Self {
+            configuration,
+            persistence,
+            xmpp,
+            node,
+            background,
+            ..
+        } = self;
+        let storage = || persistence.storage.clone();
 
         background.spawn_until_stopped(node.health.clone().run(
             crate::deployment::listeners(&configuration.config),
@@ -437,11 +451,9 @@ impl Startup<'_> {
             node.health.clone(),
         ));
 
-        background.spawn(|stop| maintenance::watch_database(storage(), exporter, readiness(), stop));
         background.spawn_until_stopped(Arc::clone(&node.latency).run(storage(), node.metrics_history.clone()));
         background.spawn(|stop| Arc::clone(&node.metrics).run(node.metrics_history.clone(), stop));
         background.spawn_until_stopped(Arc::clone(logs).reset_expired_levels());
-        background.spawn(|stop| maintenance::watch_membership(node.core.cluster.watch(), readiness(), stop));
         if persistence.storage.kind().is_shared() {
             background.spawn(|stop| {
                 watch_failed_nodes(admin_services.clustering.clone(), node.metrics_history.clone(), stop)
