@@ -2,10 +2,9 @@
 
 use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 
-use anyhow::{Context as _, Result};
+use anyhow::{Result, bail, ensure};
 use nix::sys::signal::Signal;
-use serde_json::Value;
-use sim::{Command, Connector, DOMAIN, Deployment, Fault, FeedEvent, Node, PASSWORD, User};
+use sim::{Command, Connector, DOMAIN, Deployment, Fault, FeedEvent, Node, PASSWORD, Room, User};
 use testkit::{databases::PostgresPair, insecure_tls};
 use tokio::{net::TcpStream, task::block_in_place};
 use tokio_rustls::{TlsConnector, client::TlsStream};
@@ -14,7 +13,7 @@ use super::NODES;
 use crate::{
     failover::free_ports,
     fleet::Fleet,
-    net::Peer::{Database, Server},
+    net::Peer::{self, Database, Server},
     room_views::lift_limits,
 };
 
@@ -24,7 +23,11 @@ const FEED: &str = "checker";
 pub(super) struct Processes {
     fleet: Fleet,
     database: PostgresPair,
-    has_failed_over: bool,
+    active_faults: Vec<Fault>,
+    /// Nodes whose crash or shutdown has been healed. A node may fail to start without the database or its peers, so
+    /// they stay down until no fault is active.
+    pending_restarts: Vec<Node>,
+    needs_new_standby: bool,
 }
 
 impl Processes {
@@ -73,8 +76,23 @@ impl Processes {
         Ok(Self {
             fleet,
             database,
-            has_failed_over: false,
+            active_faults: Vec::new(),
+            pending_restarts: Vec::new(),
+            needs_new_standby: false,
         })
+    }
+
+    /// Returns whether `fault` can be injected on a private network. The others occur only in simulation.
+    pub(super) fn supports(fault: &Fault) -> bool {
+        !matches!(
+            fault,
+            Fault::Delay(_)
+                | Fault::FullLinks(_)
+                | Fault::ClockJump { .. }
+                | Fault::DatabaseSlow
+                | Fault::DatabaseFull
+                | Fault::UnknownCommits
+        )
     }
 
     pub(super) fn connector(&self) -> Result<DirectTls> {
@@ -90,64 +108,91 @@ impl Processes {
         self.fleet.finish()
     }
 
+    fn restart_pending_nodes(&mut self) -> Result<()> {
+        for node in self.pending_restarts.drain(..) {
+            self.fleet.wait_for_exit(node)?;
+        }
+        // After an outage, commits hang until the standby has reconnected.
+        if !self.needs_new_standby {
+            self.database.wait_for_standby()?;
+        }
+        self.fleet.start_all()
+    }
+
     fn has_account(&self, node: Node, user: User) -> Result<bool> {
         Ok(self
             .fleet
             .run(node, &["account", "list", "--json"])?
             .contains(&user.jid()))
     }
+
+    fn has_room(&self, node: Node, room: Room) -> Result<bool> {
+        Ok(self.fleet.run(node, &["room", "list", "--json"])?.contains(&room.jid()))
+    }
 }
 
 impl Deployment for Processes {
     async fn inject(&mut self, fault: Fault) -> Result<()> {
-        let fleet = &mut self.fleet;
+        self.active_faults.push(fault);
         match fault {
-            Fault::Crash(node) => fleet.kill(node),
-            Fault::Shutdown(node) => fleet.server(node)?.signal(Signal::SIGTERM)?,
-            Fault::Pause(node) => fleet.pause(node)?,
-            Fault::Partition(node) => fleet.partition(&[node])?,
-            Fault::Isolation(node) => {
-                fleet.partition(&[node])?;
-                fleet.net()?.cut(Server(node), Database)?;
+            Fault::Crash(node) => self.fleet.kill(node),
+            Fault::Shutdown(node) => self.fleet.server(node)?.signal(Signal::SIGTERM)?,
+            Fault::Pause(node) => self.fleet.pause(node)?,
+            Fault::Partition(_)
+            | Fault::Isolation(_)
+            | Fault::OneWayLoss(..)
+            | Fault::Split(_)
+            | Fault::DatabasePartition(_) => {
+                for (from, to) in links_cut_by(fault) {
+                    self.fleet.net()?.drop_packets(from, to)?;
+                }
             }
-            Fault::OneWayLoss(from, to) => fleet.net()?.drop_packets(Server(from), Server(to))?,
-            Fault::DatabasePartition(node) => fleet.net()?.cut(Server(node), Database)?,
             Fault::DatabaseOutage => self.database.primary().stop()?,
             Fault::DatabaseStall => self.database.primary().freeze()?,
             Fault::DatabaseFailover => self.database.primary().kill()?,
-            Fault::ClusteringDisabled => fleet.disable(1)?,
+            Fault::ReplicationLag => self.database.stop_replication()?,
+            Fault::ClusteringDisabled => self.fleet.disable(1)?,
+            _ => bail!("{fault:?} occurs only in simulation"),
         }
         Ok(())
     }
 
     async fn heal(&mut self, fault: Fault) -> Result<()> {
-        let fleet = &mut self.fleet;
+        self.active_faults.retain(|active| *active != fault);
         match fault {
-            Fault::Crash(node) => fleet.restart(node),
-            Fault::Shutdown(node) => {
-                fleet.wait_for_exit(node)?;
-                fleet.restart(node)
+            Fault::Crash(node) | Fault::Shutdown(node) => self.pending_restarts.push(node),
+            Fault::Pause(node) => self.fleet.resume(node)?,
+            Fault::Partition(_)
+            | Fault::Isolation(_)
+            | Fault::OneWayLoss(..)
+            | Fault::Split(_)
+            | Fault::DatabasePartition(_) => {
+                let still_cut: Vec<_> = self.active_faults.iter().copied().flat_map(links_cut_by).collect();
+                for (from, to) in links_cut_by(fault) {
+                    if !still_cut.contains(&(from, to)) {
+                        self.fleet.net()?.restore_packets(from, to)?;
+                    }
+                }
             }
-            Fault::Pause(node) => fleet.resume(node),
-            Fault::Partition(node) => fleet.heal_partition(&[node]),
-            Fault::Isolation(node) => {
-                fleet.heal_partition(&[node])?;
-                fleet.net()?.heal(Server(node), Database)
-            }
-            Fault::OneWayLoss(from, to) => fleet.net()?.restore_packets(Server(from), Server(to)),
-            Fault::DatabasePartition(node) => fleet.net()?.heal(Server(node), Database),
-            Fault::DatabaseOutage => self.database.primary().restart(),
-            Fault::DatabaseStall => self.database.primary().unfreeze(),
+            Fault::DatabaseOutage => self.database.primary().restart()?,
+            Fault::DatabaseStall => self.database.primary().unfreeze()?,
             Fault::DatabaseFailover => {
-                self.has_failed_over = true;
-                self.database.promote()
+                self.needs_new_standby = true;
+                self.database.promote()?;
             }
-            Fault::ClusteringDisabled => fleet.enable(1),
+            Fault::ReplicationLag => self.needs_new_standby = true,
+            Fault::ClusteringDisabled => self.fleet.enable(1)?,
+            _ => bail!("{fault:?} occurs only in simulation"),
         }
+
+        if self.active_faults.is_empty() && !self.pending_restarts.is_empty() {
+            self.restart_pending_nodes()?;
+        }
+        Ok(())
     }
 
     async fn recover(&mut self) -> Result<()> {
-        if std::mem::take(&mut self.has_failed_over) {
+        if std::mem::take(&mut self.needs_new_standby) {
             self.database.rebuild_standby()?;
         }
         self.database.wait_for_standby()?;
@@ -155,6 +200,9 @@ impl Deployment for Processes {
     }
 
     async fn administer(&mut self, node: Node, command: Command) -> Result<()> {
+        // The CLI would hang, and delay the step that resumes the node.
+        ensure!(!self.active_faults.contains(&Fault::Pause(node)), "n{node} is paused");
+
         let run = |arguments: &[&str]| self.fleet.run(node, arguments).map(drop);
         match command {
             Command::CreateAccount(user) if self.has_account(node, user)? => Ok(()),
@@ -166,6 +214,7 @@ impl Deployment for Processes {
             Command::DeleteAccount(user) => run(&["account", "delete", "--yes", &user.jid()]),
             Command::Lock(user) => run(&["account", "lock", &user.jid()]),
             Command::Unlock(user) => run(&["account", "unlock", &user.jid()]),
+            Command::CreateRoom(room, _) if self.has_room(node, room)? => Ok(()),
             Command::CreateRoom(room, owner) => {
                 let members_only = "--set=muc#roomconfig_membersonly=1";
                 run(&["room", "create", &room.jid(), "--owner", &owner.jid(), members_only])
@@ -174,27 +223,35 @@ impl Deployment for Processes {
     }
 
     async fn read_feed(&mut self) -> Result<Vec<FeedEvent>> {
-        let text = |value: &Value| value.as_str().map(str::to_owned).context("the feed omitted a field");
-        let mut events = Vec::new();
-        let mut cursor = "0".to_owned();
-        loop {
-            let output = self
-                .fleet
-                .run(1, &["feed", "read", FEED, "--json", "--wait", "5", "--after", &cursor])?;
-            let page: Value = serde_json::from_str(&output)?;
-            let entries = page["events"].as_array().context("the feed returned no list")?;
-            if entries.is_empty() {
-                return Ok(events);
-            }
-            for entry in entries {
-                events.push(FeedEvent {
-                    id: text(&entry["id"])?,
-                    body: text(&entry["content"]["body"])?,
-                });
-            }
-            cursor = text(&page["cursor"])?;
-        }
+        FeedEvent::read_all(async |cursor: &str| {
+            let arguments = ["feed", "read", FEED, "--json", "--wait", "5", "--after", cursor];
+            let page = self.fleet.run(1, &arguments)?;
+            Ok(serde_json::from_str(&page)?)
+        })
+        .await
     }
+}
+
+/// Returns the source and destination of each link on which `fault` drops packets.
+fn links_cut_by(fault: Fault) -> Vec<(Peer, Peer)> {
+    match fault {
+        Fault::Partition(node) => links_across(|other| other == node),
+        Fault::Split(last) => links_across(|node| node <= last),
+        Fault::OneWayLoss(from, to) => vec![(Server(from), Server(to))],
+        Fault::DatabasePartition(node) => vec![(Server(node), Database), (Database, Server(node))],
+        Fault::Isolation(node) => [Fault::Partition(node), Fault::DatabasePartition(node)]
+            .map(links_cut_by)
+            .concat(),
+        _ => Vec::new(),
+    }
+}
+
+fn links_across(is_inside: impl Fn(Node) -> bool) -> Vec<(Peer, Peer)> {
+    (1..=NODES)
+        .flat_map(|from| (1..=NODES).map(move |to| (from, to)))
+        .filter(|&(from, to)| is_inside(from) != is_inside(to))
+        .map(|(from, to)| (Server(from), Server(to)))
+        .collect()
 }
 
 #[derive(Clone)]

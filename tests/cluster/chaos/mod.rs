@@ -6,7 +6,7 @@ mod deployment;
 use std::{collections::BTreeMap, fs, path::Path};
 
 use anyhow::{Result, ensure};
-use sim::{Anomaly, Fault, Recorder, Round, Violation};
+use sim::{Recorder, Round, Violation, known_defect};
 use tests::support::random::Random;
 
 use crate::from_env;
@@ -29,7 +29,7 @@ async fn only_known_defects_appear_without_faults() -> Result<()> {
 async fn only_known_defects_appear_under_random_faults() -> Result<()> {
     let seed = from_env("HEARTH_CHAOS_SEED", Random::fresh_seed())?;
     println!("HEARTH_CHAOS_SEED={seed}");
-    let rounds = Round::random(NODES, seed).take(from_env("HEARTH_CHAOS_ROUNDS", 22)?);
+    let rounds = Round::random(NODES, seed, Processes::supports).take(from_env("HEARTH_CHAOS_ROUNDS", 22)?);
     run(
         &seed.to_string(),
         Processes::on_private_network().await?,
@@ -37,19 +37,6 @@ async fn only_known_defects_appear_under_random_faults() -> Result<()> {
         seed,
     )
     .await
-}
-
-/// The defects that `crates/dev/sim/README.md` lists, except for message loss. Remove an entry together with its cause.
-fn is_known_defect(violation: &Violation) -> bool {
-    match violation.anomaly {
-        Anomaly::ReorderedSenders => true,
-        Anomaly::MissedMessage
-        | Anomaly::ReorderedMessages
-        | Anomaly::ReorderedRoomMessages
-        | Anomaly::DuplicatedResend => !violation.faults.is_empty(),
-        Anomaly::DivergedPep => matches!(violation.faults[..], [Fault::ClusteringDisabled | Fault::Partition(_)]),
-        _ => false,
-    }
 }
 
 async fn run(name: &str, mut processes: Processes, rounds: Vec<Round>, seed: u64) -> Result<()> {
@@ -74,7 +61,7 @@ async fn run(name: &str, mut processes: Processes, rounds: Vec<Round>, seed: u64
     println!("{coverage:#?}");
     print_summary(&violations);
 
-    let unexpected = violations.iter().filter(|it| !is_known_defect(it)).count();
+    let unexpected = violations.iter().filter(|it| known_defect(it).is_none()).count();
     ensure!(unexpected == 0, "{unexpected} unexpected violations");
     for path in ["acknowledged messages", "carbons", "catch-up deliveries", "resumptions"] {
         ensure!(coverage.contains_key(path), "the run had no {path}");
@@ -86,12 +73,12 @@ fn print_summary(violations: &[Violation]) {
     let mut groups = BTreeMap::<_, Vec<_>>::new();
     for violation in violations {
         groups
-            .entry((is_known_defect(violation), violation.anomaly))
+            .entry((known_defect(violation), violation.anomaly))
             .or_default()
             .push(violation);
     }
-    for ((is_known, anomaly), group) in groups {
-        let verdict = if is_known { "known" } else { "UNEXPECTED" };
+    for ((defect, anomaly), group) in groups {
+        let verdict = defect.unwrap_or("UNEXPECTED");
         println!(
             "{verdict}, {:?}: {} like {}",
             anomaly.guarantee(),

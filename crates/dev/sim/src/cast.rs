@@ -7,8 +7,8 @@ pub const DOMAIN: &str = "localhost";
 /// The password of every account.
 pub const PASSWORD: &str = "correct horse battery staple";
 
-/// An account with two devices.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+/// An account, normally with two devices.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum User {
     /// Owns the rooms, and issues blocks and bans.
     Alice,
@@ -20,10 +20,17 @@ pub enum User {
     Dave,
     /// Gets deleted and recreated, and therefore has no contacts or rooms.
     Erin,
+    /// Is created while the standby lags, and is therefore lost in the failover. Receives messages but never logs in.
+    Frank,
+    /// Is created after such a failover, and must inherit nothing from Frank.
+    Grace,
+    /// Has only a phone, whose app ignores the archive and so depends on offline delivery (XEP-0160).
+    Heidi,
 }
 
 impl User {
-    pub(crate) const ALL: [Self; 5] = [Self::Alice, Self::Bob, Self::Carol, Self::Dave, Self::Erin];
+    /// The users who chat throughout a run.
+    pub(crate) const REGULARS: [Self; 6] = [Self::Alice, Self::Bob, Self::Carol, Self::Dave, Self::Erin, Self::Heidi];
     /// These users have mutual presence subscriptions.
     pub(crate) const CONTACTS: [Self; 4] = [Self::Alice, Self::Bob, Self::Carol, Self::Dave];
 
@@ -38,29 +45,44 @@ impl User {
     }
 
     pub(crate) fn from_jid(bare: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|user| user.jid() == bare)
+        Self::REGULARS.into_iter().find(|user| user.jid() == bare)
     }
 
-    pub(crate) fn devices(self) -> [Device; 2] {
-        [Resource::Desktop, Resource::Phone].map(|resource| Device { user: self, resource })
+    pub(crate) fn devices(self) -> Vec<Device> {
+        let device = |resource| Device { user: self, resource };
+        match self {
+            Self::Heidi => vec![device(Resource::Phone)],
+            _ => vec![device(Resource::Desktop), device(Resource::Phone)],
+        }
+    }
+
+    pub(crate) fn catches_up(self) -> bool {
+        self != Self::Heidi
     }
 
     pub(crate) fn rooms(self) -> impl Iterator<Item = Room> {
-        Room::ALL.into_iter().filter(move |room| room.members().contains(&self))
+        Room::PERMANENT
+            .into_iter()
+            .filter(move |room| room.members().contains(&self))
     }
 }
 
 /// A persistent, archived, members-only room.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Room {
-    /// All users except Erin are members.
+    /// Alice, Bob, Carol and Dave are members.
     Lobby,
     /// Only Alice and Bob are members.
     Board,
+    /// Alice's room, which is created and lost together with Frank's account.
+    Annex,
+    /// Grace's room, which must inherit nothing from the annex.
+    Vault,
 }
 
 impl Room {
-    pub(crate) const ALL: [Self; 2] = [Self::Lobby, Self::Board];
+    /// The rooms that exist throughout a run.
+    pub(crate) const PERMANENT: [Self; 2] = [Self::Lobby, Self::Board];
 
     /// Returns the room's bare JID.
     #[must_use]
@@ -69,25 +91,29 @@ impl Room {
     }
 
     pub(crate) fn from_jid(bare: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|room| room.jid() == bare)
+        [Self::Lobby, Self::Board, Self::Annex, Self::Vault]
+            .into_iter()
+            .find(|room| room.jid() == bare)
     }
 
     pub(crate) fn members(self) -> &'static [User] {
         match self {
             Self::Lobby => &User::CONTACTS,
             Self::Board => &[User::Alice, User::Bob],
+            Self::Annex => &[User::Alice],
+            Self::Vault => &[User::Grace],
         }
     }
 }
 
 /// One installation of a chat app. Its `Debug` form doubles as its resourcepart and room nickname.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct Device {
     pub(crate) user: User,
     pub(crate) resource: Resource,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) enum Resource {
     /// Stays connected for as long as the server allows.
     Desktop,
@@ -102,13 +128,16 @@ impl fmt::Debug for Device {
 }
 
 /// A message recipient with its own archive.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) enum Entity {
     User(User),
     Room(Room),
 }
 
 impl Entity {
+    /// The recipients that a failover is meant to lose. Only privacy (G5) is checked for their messages.
+    pub(crate) const DOOMED: [Self; 2] = [Self::User(User::Frank), Self::Room(Room::Annex)];
+
     pub(crate) fn jid(self) -> String {
         match self {
             Self::User(user) => user.jid(),
@@ -126,7 +155,7 @@ impl Entity {
 }
 
 /// A withdrawal of access, which the workload lifts again at the end of the round.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) enum Revocation {
     Lock(User),
     /// Lifted by creating a new account with the same name.

@@ -2,7 +2,8 @@
 
 use std::io;
 
-use anyhow::Result;
+use anyhow::{Context as _, Result};
+use serde_json::Value;
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use crate::{Fault, Node, Room, User};
@@ -59,4 +60,31 @@ pub struct FeedEvent {
     pub id: String,
     /// The message body.
     pub body: String,
+}
+
+impl FeedEvent {
+    /// Reads a whole feed. `read_page` returns the API's JSON page that follows the given cursor.
+    ///
+    /// # Errors
+    ///
+    /// Fails if a page cannot be read or lacks a field.
+    pub async fn read_all(mut read_page: impl AsyncFnMut(&str) -> Result<Value>) -> Result<Vec<Self>> {
+        let text = |value: &Value| value.as_str().map(str::to_owned).context("the feed omitted a field");
+        let mut events = Vec::new();
+        let mut cursor = "0".to_owned();
+        loop {
+            let page = read_page(&cursor).await?;
+            let entries = page["events"].as_array().context("the feed returned no list")?;
+            if entries.is_empty() {
+                return Ok(events);
+            }
+            for entry in entries {
+                events.push(Self {
+                    id: text(&entry["id"])?,
+                    body: text(&entry["content"]["body"])?,
+                });
+            }
+            cursor = text(&page["cursor"])?;
+        }
+    }
 }

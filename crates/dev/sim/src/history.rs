@@ -1,6 +1,12 @@
 //! The record of everything that clients, the administrator and the fault injector did and saw.
 
-use std::{collections::BTreeMap, fmt, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+    hash::{Hash, Hasher},
+    sync::Arc,
+    time::Duration,
+};
 
 use parking_lot::Mutex;
 use tokio::time::Instant;
@@ -22,12 +28,21 @@ pub(crate) type MessageId = String;
 /// A copy of replicated state, such as a roster, as key-value pairs.
 pub(crate) type View = BTreeMap<String, String>;
 
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, PartialEq, Hash)]
 pub(crate) enum Event {
+    /// The run began, on a cluster of this size.
+    Started {
+        nodes: usize,
+    },
+    /// A line from a node's log. Informational only.
+    Logged(Node, String),
+
     LoggedIn(Device, Node),
     Resumed(Device, Node),
     /// The device voluntarily dropped its connection or logged out.
-    Left(Device),
+    WentOffline(Device),
+    /// The device queried an archive for the messages after this ID. Informational only.
+    CatchingUp(Device, Entity, Option<String>),
     /// The stream ended or timed out, for the given reason.
     Disconnected(Device, Node, String),
     /// Informational only, since the device retries.
@@ -55,14 +70,19 @@ pub(crate) enum Event {
     Restoring(Revocation),
     Restored(Revocation),
 
+    /// The time from which the round's incidents are scheduled.
+    RoundStarted,
     Injected(Fault),
     Healed(Fault),
+    /// Nothing can commit from now until `DatabaseStarting`. A fault's own interval includes the time to inject and heal it.
+    DatabaseStopped,
+    DatabaseStarting,
     /// All faults are healed, and every node is a cluster member.
     Recovered,
     /// The view that `observer` has of some shared state. Within a round, all views of the same subject must be equal.
     Observed {
         subject: Subject,
-        observer: String,
+        observer: Observer,
         view: View,
     },
     /// The end of a round, and the deadline for all messages sent in it.
@@ -82,7 +102,7 @@ pub(crate) enum Event {
 }
 
 /// A message as a device received it.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, PartialEq, Hash)]
 pub(crate) struct Delivery {
     pub(crate) message: MessageId,
     pub(crate) device: Device,
@@ -93,7 +113,7 @@ pub(crate) struct Delivery {
     pub(crate) path: DeliveryPath,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) enum DeliveryPath {
     Live,
     Carbon,
@@ -104,13 +124,23 @@ pub(crate) enum DeliveryPath {
 }
 
 /// State that devices cache and the server keeps current through pushes.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) enum Subject {
     Presence(User),
     Roster(User),
     BlockList(User),
     Pep(User),
     Occupants(Room),
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub(crate) enum Observer {
+    /// The workload, which knows the correct state.
+    Model,
+    /// The node that the device is connected to, in response to a query.
+    NodeOf(Device),
+    /// The device's cache.
+    Device(Device),
 }
 
 impl History {
@@ -132,7 +162,6 @@ impl History {
                     DeliveryPath::CatchUp => "catch-up deliveries",
                 },
                 Event::Revoked(_) => "revocations",
-                Event::Injected(_) => "faults",
                 Event::Observed { .. } => "compared views",
                 _ => continue,
             };
@@ -140,14 +169,109 @@ impl History {
         }
         counts
     }
+
+    /// Returns the number of the round that was in progress when the history ended.
+    #[must_use]
+    pub fn last_round(&self) -> usize {
+        self.events
+            .iter()
+            .filter(|(_, event)| *event == Event::Checkpoint)
+            .count()
+    }
+
+    /// Returns the faults, revocations and cluster logs of one round, and all events that concern the messages and
+    /// devices named in `description`.
+    #[must_use]
+    pub fn excerpt(&self, round: usize, description: &str) -> Self {
+        let sender = self.events.iter().find_map(|(_, event)| match event {
+            Event::Sent { message, from, .. } if description.contains(message) => Some(from),
+            _ => None,
+        });
+        let is_named = |device: &Device| sender == Some(device) || description.contains(&format!("{device:?}"));
+        let mut current_round = 0;
+        let mut seen_lines = BTreeSet::new();
+        let mut events = self.events.clone();
+        events.retain(|(_, event)| {
+            let is_in_round = current_round == round;
+            current_round += usize::from(*event == Event::Checkpoint);
+            match event {
+                Event::Sent { message, .. }
+                | Event::Acknowledged(message)
+                | Event::Bounced(message, _)
+                | Event::Received(Delivery { message, .. })
+                | Event::Archived { message, .. }
+                | Event::Emitted { message, .. } => description.contains(message),
+                // An earlier login shows which node the device is on.
+                Event::LoggedIn(device, _) | Event::Resumed(device, _) => current_round <= round && is_named(device),
+                _ if !is_in_round => false,
+                Event::WentOffline(device) | Event::CatchingUp(device, ..) | Event::Disconnected(device, ..) => {
+                    is_named(device)
+                }
+                Event::LoginFailed(device, ..) | Event::RequestFailed(device, _) => {
+                    is_named(device) && seen_lines.insert(format!("{event:?}"))
+                }
+                Event::Logged(_, line) if line.starts_with("INFO") => line.starts_with("INFO cluster"),
+                // Show a warning only once, whatever its fields.
+                Event::Logged(_, line) => seen_lines.insert(line.chars().take_while(|next| *next != '=').collect()),
+                Event::Observed { .. } | Event::DatabaseStopped | Event::DatabaseStarting => false,
+                _ => true,
+            }
+        });
+        Self { events }
+    }
+}
+
+/// Ignores the logs, so that the log level does not affect the hash.
+impl Hash for History {
+    fn hash<H: Hasher>(&self, hasher: &mut H) {
+        for entry in self
+            .events
+            .iter()
+            .filter(|(_, event)| !matches!(event, Event::Logged(..)))
+        {
+            entry.hash(hasher);
+        }
+    }
 }
 
 impl fmt::Display for History {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (at, event) in &self.events {
-            writeln!(formatter, "{:9.3} {event:?}", at.as_secs_f64())?;
+            write!(formatter, "{:9.3} ", at.as_secs_f64())?;
+            match event {
+                Event::Logged(node, line) => writeln!(formatter, "    [node{node}] {line}")?,
+                Event::LoggedIn(device, node) => writeln!(formatter, "{device:?} logged in on node{node}")?,
+                Event::Resumed(device, node) => writeln!(formatter, "{device:?} resumed on node{node}")?,
+                Event::CatchingUp(device, archive, after) => {
+                    writeln!(
+                        formatter,
+                        "{device:?} queried {archive:?} after {}",
+                        after.as_deref().unwrap_or("the start")
+                    )?;
+                }
+                Event::Sent { message, from, to } => writeln!(formatter, "{from:?} sent {message} to {to:?}")?,
+                Event::Received(delivery) => writeln!(formatter, "{delivery}")?,
+                _ => writeln!(formatter, "{event:?}")?,
+            }
         }
         Ok(())
+    }
+}
+
+impl fmt::Display for Delivery {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self {
+            message,
+            device,
+            archive,
+            path,
+            ..
+        } = self;
+        let stanza_id = self.stanza_id.as_deref().unwrap_or("missing");
+        write!(
+            formatter,
+            "{device:?} received {message} ({path:?}, ID {stanza_id} in {archive:?})"
+        )
     }
 }
 
@@ -181,6 +305,11 @@ impl Recorder {
         History {
             events: round.unwrap_or_default().to_vec(),
         }
+    }
+
+    /// Adds a line from a node's log to the timeline. The line starts with its level and target.
+    pub fn record_log(&self, node: Node, line: String) {
+        self.record(Event::Logged(node, line));
     }
 
     pub(crate) fn record(&self, event: Event) {

@@ -7,13 +7,17 @@ mod cast;
 mod checker;
 mod client;
 mod deployment;
+mod fault;
 mod history;
+mod known_defects;
 mod schedule;
 mod workload;
 
 pub use cast::{DOMAIN, PASSWORD, Room, User};
 pub use checker::{Anomaly, Guarantee, Violation, check};
 pub use deployment::{Command, Connector, Deployment, FeedEvent};
+pub use fault::{Fault, Node};
 pub use history::{History, Recorder};
-pub use schedule::{Fault, Node, Round};
+pub use known_defects::{KNOWN_DEFECTS, KnownDefect, known_defect};
+pub use schedule::{Incident, Round};
 pub use workload::run;

@@ -1,113 +1,22 @@
 //! Seeded fault schedules.
 
-use std::time::Duration;
+use std::{fmt, ops::Range, time::Duration};
 
 use fastrand::Rng;
 
-use crate::cast::Revocation;
-
-/// A node number, starting at 1.
-pub type Node = usize;
-
-/// A failure that is injected into the deployment and persists until healed.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Fault {
-    /// The process is killed. Healing restarts it.
-    Crash(Node),
-    /// The process shuts down gracefully. Healing restarts it.
-    Shutdown(Node),
-    /// The process is suspended, with its connections open.
-    Pause(Node),
-    /// The node cannot reach its peers, but still reaches its clients and the database.
-    Partition(Node),
-    /// The node reaches only its clients.
-    Isolation(Node),
-    /// Packets from the first node to the second are dropped.
-    OneWayLoss(Node, Node),
-    /// The node cannot reach the database.
-    DatabasePartition(Node),
-    /// The primary stops. Healing restarts it.
-    DatabaseOutage,
-    /// The primary is suspended, with its connections open.
-    DatabaseStall,
-    /// The primary is killed. Healing promotes the synchronous standby.
-    DatabaseFailover,
-    /// An administrator disables clustering. Healing enables it again.
-    ClusteringDisabled,
-}
-
-impl Fault {
-    /// Returns one fault of every kind, shuffled and targeting random nodes.
-    fn shuffled_deck(nodes: usize, rng: &mut Rng) -> Vec<Self> {
-        let mut node = || rng.usize(1..=nodes);
-        let sender = node();
-        let mut deck = vec![
-            Self::Crash(node()),
-            Self::Shutdown(node()),
-            Self::Pause(node()),
-            Self::Partition(node()),
-            Self::Isolation(node()),
-            Self::OneWayLoss(sender, sender % nodes + 1),
-            Self::DatabasePartition(node()),
-            Self::DatabaseOutage,
-            Self::DatabaseStall,
-            Self::DatabaseFailover,
-            Self::ClusteringDisabled,
-        ];
-        rng.shuffle(&mut deck);
-        deck
-    }
-
-    /// Returns the nodes that this fault may take out of service.
-    pub(crate) fn victims(self) -> Vec<Node> {
-        match self {
-            Self::Crash(node)
-            | Self::Shutdown(node)
-            | Self::Pause(node)
-            | Self::Partition(node)
-            | Self::Isolation(node)
-            | Self::DatabasePartition(node) => vec![node],
-            Self::OneWayLoss(from, to) => vec![from, to],
-            Self::DatabaseOutage | Self::DatabaseStall | Self::DatabaseFailover | Self::ClusteringDisabled => {
-                Vec::new()
-            }
-        }
-    }
-
-    /// Returns whether this fault can cut a running node off from the database.
-    pub(crate) fn cuts_database(self) -> bool {
-        match self {
-            Self::Isolation(_)
-            | Self::DatabasePartition(_)
-            | Self::DatabaseOutage
-            | Self::DatabaseStall
-            | Self::DatabaseFailover => true,
-            Self::Crash(_)
-            | Self::Shutdown(_)
-            | Self::Pause(_)
-            | Self::Partition(_)
-            | Self::OneWayLoss(..)
-            | Self::ClusteringDisabled => false,
-        }
-    }
-
-    /// Returns whether two faults may be active concurrently. They must hit different processes, and toggling
-    /// clustering requires a healthy cluster.
-    fn can_overlap(self, other: Self) -> bool {
-        let victims = self.victims();
-        let both_hit_database = victims.is_empty() && other.victims().is_empty();
-        let share_a_node = other.victims().iter().any(|node| victims.contains(node));
-        !both_hit_database && !share_a_node && ![self, other].contains(&Self::ClusteringDisabled)
-    }
-}
+use crate::{Fault, cast::Revocation};
 
 /// One round of a run. Faults are injected and users' access is revoked while the clients chat; the cluster then
 /// recovers and must have delivered every message.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Round {
-    /// Sorted by their offset from the start of the round.
-    pub(crate) steps: Vec<(Duration, Step)>,
+    /// Any subset of these is a valid round too, which lets a failing schedule be shrunk.
+    pub incidents: Vec<Incident>,
 }
+
+/// A fault with its duration, or a revocation.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Incident(Vec<(Duration, Step)>);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Step {
@@ -120,69 +29,124 @@ impl Round {
     /// Creates a round with every kind of revocation and no faults.
     #[must_use]
     pub fn fault_free() -> Self {
-        let steps = Revocation::ALL.map(|revocation| (Duration::from_secs(10), Step::Revoke(revocation)));
-        Self { steps: steps.to_vec() }
+        let incidents = Revocation::ALL.map(|revocation| Incident::revocation(revocation, Duration::from_secs(10)));
+        Self {
+            incidents: incidents.to_vec(),
+        }
     }
 
-    /// Generates an infinite schedule for two or more nodes. Each round has one or two faults. The first is drawn from
-    /// a shuffled deck, so that every kind occurs before any repeats.
-    pub fn random(nodes: usize, seed: u64) -> impl Iterator<Item = Self> {
+    /// Generates an infinite schedule from the faults that the deployment supports. Each round draws one to three
+    /// faults. The first comes from a shuffled deck, so that every kind occurs before any repeats.
+    pub fn random(nodes: usize, seed: u64, is_supported: fn(&Fault) -> bool) -> impl Iterator<Item = Self> {
+        let shuffled_deck = move |rng: &mut Rng| {
+            let mut deck = Fault::deck(nodes, rng);
+            deck.retain(is_supported);
+            rng.shuffle(&mut deck);
+            deck
+        };
         let mut rng = Rng::with_seed(seed);
         let mut deck = Vec::new();
         std::iter::from_fn(move || {
             if deck.is_empty() {
-                deck = Fault::shuffled_deck(nodes, &mut rng);
+                deck = shuffled_deck(&mut rng);
             }
-            let first = deck.pop()?;
-            let mut faults = vec![first];
-            if rng.bool() {
-                faults.extend(
-                    Fault::shuffled_deck(nodes, &mut rng)
-                        .into_iter()
-                        .find(|other| first.can_overlap(*other)),
-                );
+            let mut faults = vec![deck.pop()?];
+            for _ in 0..rng.u8(..3) {
+                let fits = |candidate: &Fault| faults.iter().all(|fault| fault.can_overlap(*candidate));
+                faults.extend(shuffled_deck(&mut rng).into_iter().find(fits));
             }
             Some(Self::with_faults(&faults, &mut rng))
         })
     }
 
     fn with_faults(faults: &[Fault], rng: &mut Rng) -> Self {
-        let mut steps = Vec::new();
-        let mut database_outage = Duration::ZERO..Duration::ZERO;
+        let mut intervals = Vec::new();
         for &fault in faults {
-            let start = Duration::from_millis(rng.u64(2_000..5_000));
-            let end = match fault {
-                // Restart after all other faults have healed, because a node cannot start without the database.
-                Fault::Crash(_) | Fault::Shutdown(_) if faults.len() > 1 => Duration::from_secs(17),
-                // Ranges from a blip too short for the cluster to notice to an outage that gets the node removed.
-                _ => start + Duration::from_millis(rng.u64(500..12_000)),
+            let start = random_millis(rng, 1_000..5_000);
+            let duration = match rng.u8(..4) {
+                // A blip that the cluster may not notice.
+                0 => random_millis(rng, 100..1_500),
+                // Long enough for a node to be declared dead.
+                1 | 2 => random_millis(rng, 1_500..12_000),
+                // Long enough for a fenced node to disconnect its clients.
+                _ => random_millis(rng, 12_000..20_000),
             };
-            steps.push((start, Step::Inject(fault)));
-            steps.push((end, Step::Heal(fault)));
-            if fault.cuts_database() && fault.victims().is_empty() {
-                database_outage = start..end;
+            if fault == Fault::ReplicationLag {
+                let failover = start + random_millis(rng, 500..4_000);
+                intervals.push((Fault::DatabaseFailover, failover..failover + duration));
+                intervals.push((fault, start..failover + duration));
+            } else {
+                intervals.push((fault, start..start + duration));
             }
         }
 
+        let mut revocations = Vec::new();
         for revocation in Revocation::ALL {
-            let offset = Duration::from_millis(rng.u64(1_000..12_000));
+            // A node is most likely to miss a revocation shortly before it recovers.
+            let at = match rng.choice(&intervals) {
+                Some((_, active)) if rng.bool() => active.end.saturating_sub(random_millis(rng, 0..2_000)),
+                _ => random_millis(rng, 1_000..12_000),
+            };
             // Steps run in sequence, so a revocation that waited for the database would prolong the outage.
-            if rng.bool() && !database_outage.contains(&offset) {
-                steps.push((offset, Step::Revoke(revocation)));
+            let is_blocked = intervals
+                .iter()
+                .any(|(fault, active)| fault.stops_database() && active.contains(&at));
+            if rng.bool() && !is_blocked {
+                revocations.push(Incident::revocation(revocation, at));
             }
         }
-        steps.sort_by_key(|(offset, _)| *offset);
-        Self { steps }
+        let faults = intervals
+            .into_iter()
+            .map(|(fault, active)| Incident::fault(fault, active));
+        Self {
+            incidents: faults.chain(revocations).collect(),
+        }
     }
 
     /// Returns the faults that this round injects.
     #[must_use]
     pub fn faults(&self) -> Vec<Fault> {
-        let injected = self.steps.iter().filter_map(|(_, step)| match step {
-            Step::Inject(fault) => Some(*fault),
+        let injected = self.steps().into_iter().filter_map(|(_, step)| match step {
+            Step::Inject(fault) => Some(fault),
             Step::Heal(_) | Step::Revoke(_) => None,
         });
         injected.collect()
+    }
+
+    /// Returns all steps, sorted by their offset from the start of the round.
+    pub(crate) fn steps(&self) -> Vec<(Duration, Step)> {
+        let mut steps: Vec<_> = self.incidents.iter().flat_map(|incident| incident.0.clone()).collect();
+        steps.sort_by_key(|(offset, _)| *offset);
+        steps
+    }
+}
+
+fn random_millis(rng: &mut Rng, range: Range<u64>) -> Duration {
+    Duration::from_millis(rng.u64(range))
+}
+
+impl Incident {
+    /// Injects `fault` for an interval, which is measured from the start of the round.
+    #[must_use]
+    pub fn fault(fault: Fault, active: Range<Duration>) -> Self {
+        Self(vec![
+            (active.start, Step::Inject(fault)),
+            (active.end, Step::Heal(fault)),
+        ])
+    }
+
+    fn revocation(revocation: Revocation, at: Duration) -> Self {
+        Self(vec![(at, Step::Revoke(revocation))])
+    }
+}
+
+impl fmt::Display for Incident {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.iter().try_for_each(|(at, step)| match step {
+            Step::Inject(fault) => write!(formatter, "{fault:?} from {at:?}"),
+            Step::Heal(_) => write!(formatter, " to {at:?}"),
+            Step::Revoke(revocation) => write!(formatter, "{revocation:?} at {at:?}"),
+        })
     }
 }
 
@@ -192,29 +156,28 @@ mod tests {
 
     #[test]
     fn seed_determines_schedule() {
-        let schedule = |seed| Round::random(3, seed).take(20).collect::<Vec<_>>();
+        let schedule = |seed| Round::random(3, seed, |_| true).take(20).collect::<Vec<_>>();
         assert_eq!(schedule(1), schedule(1));
         assert_ne!(schedule(1), schedule(2));
     }
 
     #[test]
-    fn overlapping_faults_all_heal_and_restarts_wait_for_database() {
-        let mut overlaps = 0;
-        for round in Round::random(3, 1).take(1_000) {
-            let mut active = Vec::new();
-            for (_, step) in &round.steps {
-                match *step {
-                    Step::Inject(fault) => active.push(fault),
-                    Step::Heal(fault) => active.retain(|other| *other != fault),
-                    Step::Revoke(_) => {}
+    fn faults_overlap_and_all_heal_at_every_cluster_size() {
+        for nodes in 1..=5 {
+            let mut overlaps = 0;
+            for round in Round::random(nodes, 1, |_| true).take(1_000) {
+                let mut active = Vec::new();
+                for (_, step) in round.steps() {
+                    match step {
+                        Step::Inject(fault) => active.push(fault),
+                        Step::Heal(fault) => active.retain(|other| *other != fault),
+                        Step::Revoke(_) => {}
+                    }
+                    overlaps += usize::from(active.len() > 1);
                 }
-                if let Step::Heal(Fault::Crash(_) | Fault::Shutdown(_)) = step {
-                    assert!(!active.iter().any(|fault| fault.cuts_database()), "{round:?}");
-                }
-                overlaps += usize::from(active.len() > 1);
+                assert_eq!(active, [], "{round:?}");
             }
-            assert_eq!(active, [], "{round:?}");
+            assert!(overlaps > 100);
         }
-        assert!(overlaps > 100);
     }
 }

@@ -17,11 +17,11 @@ use protocol::Element;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::{
-    Command, Connector, Deployment, Node, Recorder, Room, Round, User,
+    Command, Connector, Deployment, Fault, Node, Recorder, Room, Round, User,
     cast::{Device, Entity, Revocation},
     checker,
     client::{App, Client, xml},
-    history::{Event, Subject, View},
+    history::{Event, Observer, Subject, View},
     schedule::Step,
 };
 
@@ -50,12 +50,16 @@ pub async fn run(
     seed: u64,
     recorder: &Recorder,
 ) -> Result<()> {
+    recorder.record(Event::Started {
+        nodes: connector.nodes(),
+    });
     let mut workload = Workload {
         deployment,
         connector,
         recorder,
         rng: Rng::with_seed(seed),
         clients: BTreeMap::new(),
+        may_have_lost_commits: false,
     };
     workload.set_up().await.context("failed to set up the workload")?;
     for round in rounds {
@@ -76,17 +80,18 @@ struct Workload<'a, D, C> {
     recorder: &'a Recorder,
     rng: Rng,
     clients: BTreeMap<Device, Client>,
+    may_have_lost_commits: bool,
 }
 
 impl<D: Deployment, C: Connector> Workload<'_, D, C> {
     async fn set_up(&mut self) -> Result<()> {
         self.create_account(OWNER).await?;
-        for room in Room::ALL {
+        for room in Room::PERMANENT {
             self.deployment.administer(1, Command::CreateRoom(room, OWNER)).await?;
         }
         self.start_devices(OWNER);
 
-        for user in User::ALL.into_iter().filter(|user| *user != OWNER) {
+        for user in User::REGULARS.into_iter().filter(|user| *user != OWNER) {
             self.create_account(user).await?;
             for room in user.rooms() {
                 retry(async || self.request(OWNER, xml::set_affiliation(room, user, "member")).await).await?;
@@ -98,7 +103,7 @@ impl<D: Deployment, C: Connector> Workload<'_, D, C> {
         for user in User::CONTACTS {
             retry(async || self.request(user, xml::publish_nickname("initial")).await).await?;
             for contact in User::CONTACTS.into_iter().filter(|contact| *contact != user) {
-                self.desktop(user)
+                self.main_client(user)
                     .app()
                     .send(&xml::subscription("subscribe", &contact.jid()));
             }
@@ -122,18 +127,33 @@ impl<D: Deployment, C: Connector> Workload<'_, D, C> {
         let admin_node = (1..=self.connector.nodes()).find(|node| !victims.contains(node));
         let mut revocations = Vec::new();
 
+        self.recorder.record(Event::RoundStarted);
         self.set_active(true);
         let started = Instant::now();
-        for &(offset, step) in &round.steps {
+        let mut is_standby_lagging = false;
+        for (offset, step) in round.steps() {
             sleep_until(started + offset).await;
             match step {
                 Step::Inject(fault) => {
                     self.recorder.record(Event::Injected(fault));
                     self.deployment.inject(fault).await?;
+                    if fault.stops_database() {
+                        self.recorder.record(Event::DatabaseStopped);
+                    }
+                    if fault == Fault::ReplicationLag {
+                        is_standby_lagging = true;
+                        if let Some(node) = admin_node {
+                            self.create_doomed_recipients(node).await;
+                        }
+                    }
                 }
                 Step::Heal(fault) => {
+                    if fault.stops_database() {
+                        self.recorder.record(Event::DatabaseStarting);
+                    }
                     self.deployment.heal(fault).await?;
                     self.recorder.record(Event::Healed(fault));
+                    is_standby_lagging &= fault != Fault::ReplicationLag;
                 }
                 Step::Revoke(revocation) => {
                     self.recorder.record(Event::Revoking(revocation));
@@ -141,7 +161,8 @@ impl<D: Deployment, C: Connector> Workload<'_, D, C> {
                         Some(node) => self.revoke(node, revocation).await.is_ok(),
                         None => false,
                     };
-                    revocations.push((revocation, is_confirmed));
+                    // A revocation that the failover may lose is repeated afterwards.
+                    revocations.push((revocation, is_confirmed && !is_standby_lagging));
                 }
             }
         }
@@ -151,6 +172,15 @@ impl<D: Deployment, C: Connector> Workload<'_, D, C> {
         for &(revocation, is_confirmed) in &revocations {
             if !is_confirmed {
                 retry(async || self.revoke(1, revocation).await).await?;
+            }
+        }
+        if round.faults().contains(&Fault::ReplicationLag) {
+            self.may_have_lost_commits = true;
+            for command in [
+                Command::CreateAccount(User::Grace),
+                Command::CreateRoom(Room::Vault, User::Grace),
+            ] {
+                retry(async || self.deployment.administer(1, command).await).await?;
             }
         }
         sleep(COOL_DOWN).await;
@@ -164,9 +194,33 @@ impl<D: Deployment, C: Connector> Workload<'_, D, C> {
         self.checkpoint().await
     }
 
+    /// Creates an account and a room that the standby does not know, and has the users write to them.
+    async fn create_doomed_recipients(&mut self, node: Node) {
+        for command in [
+            Command::CreateAccount(User::Frank),
+            Command::CreateRoom(Room::Annex, OWNER),
+        ] {
+            // Another fault may be in the way, in which case this round goes without them.
+            if self.deployment.administer(node, command).await.is_err() {
+                return;
+            }
+        }
+        for (device, client) in &self.clients {
+            let mut app = client.app();
+            app.writes_to_doomed = true;
+            if device.user == OWNER {
+                app.send(&xml::join(Room::Annex, *device));
+            }
+        }
+        // Real processes may have used up the time until the failover.
+        sleep(POLL_INTERVAL).await;
+    }
+
     fn set_active(&self, is_active: bool) {
         for client in self.clients.values() {
-            client.app().is_active = is_active;
+            let mut app = client.app();
+            app.is_active = is_active;
+            app.writes_to_doomed = false;
         }
     }
 
@@ -238,10 +292,10 @@ impl<D: Deployment, C: Connector> Workload<'_, D, C> {
     async fn observe(&self) -> Result<Vec<Event>> {
         self.ensure_synced()?;
         let mut observations = Vec::new();
-        let mut add = |subject, observer: &str, view: View| {
+        let mut add = |subject, observer, view: View| {
             observations.push(Event::Observed {
                 subject,
-                observer: observer.to_owned(),
+                observer,
                 view,
             });
         };
@@ -249,14 +303,15 @@ impl<D: Deployment, C: Connector> Workload<'_, D, C> {
         for user in User::CONTACTS {
             let statuses = user
                 .devices()
+                .into_iter()
                 .map(|device| (format!("{device:?}"), self.clients[&device].app().status.clone()));
-            add(Subject::Presence(user), "the model", statuses.into());
+            add(Subject::Presence(user), Observer::Model, statuses.collect());
         }
-        for room in Room::ALL {
+        for room in Room::PERMANENT {
             let devices = room.members().iter().flat_map(|user| user.devices());
             add(
                 Subject::Occupants(room),
-                "the model",
+                Observer::Model,
                 devices
                     .map(|occupant| (format!("{occupant:?}"), String::new()))
                     .collect(),
@@ -273,10 +328,10 @@ impl<D: Deployment, C: Connector> Workload<'_, D, C> {
                 client.request(xml::get_blocklist(), SETTLE_TIMEOUT),
                 client.request(xml::get_nickname(), SETTLE_TIMEOUT),
             )?;
-            let observer = format!("{device:?}'s node");
-            add(Subject::Roster(device.user), &observer, xml::parse_view(&roster));
-            add(Subject::BlockList(device.user), &observer, xml::parse_view(&block_list));
-            add(Subject::Pep(device.user), &observer, xml::parse_view(&nickname));
+            let observer = Observer::NodeOf(*device);
+            add(Subject::Roster(device.user), observer, xml::parse_view(&roster));
+            add(Subject::BlockList(device.user), observer, xml::parse_view(&block_list));
+            add(Subject::Pep(device.user), observer, xml::parse_view(&nickname));
         }
 
         for (device, client) in contacts {
@@ -285,7 +340,7 @@ impl<D: Deployment, C: Connector> Workload<'_, D, C> {
                 .into_iter()
                 .flat_map(|user| [Subject::Presence(user), Subject::Pep(user)]);
             for subject in followed.chain(own).chain(device.user.rooms().map(Subject::Occupants)) {
-                add(subject, &format!("{device:?}"), client.app().cache.view(subject));
+                add(subject, Observer::Device(*device), client.app().cache.view(subject));
             }
         }
         Ok(observations)
@@ -303,12 +358,16 @@ impl<D: Deployment, C: Connector> Workload<'_, D, C> {
 
     /// Records the archives and the event feed. Doing this last also catches messages that are lost in a later round.
     async fn record_final_state(&mut self) -> Result<()> {
-        for archive in User::ALL
-            .map(Entity::User)
-            .into_iter()
-            .chain(Room::ALL.map(Entity::Room))
-        {
-            let reader = self.desktop(archive.readers()[0]);
+        let mut archives = User::REGULARS.map(Entity::User).to_vec();
+        archives.extend(Room::PERMANENT.map(Entity::Room));
+        if self.may_have_lost_commits {
+            archives.extend([Entity::User(User::Grace), Entity::Room(Room::Vault)]);
+            self.start_devices(User::Grace);
+            retry(async || self.ensure_synced()).await?;
+        }
+
+        for archive in archives {
+            let reader = self.main_client(archive.readers()[0]);
             let mut after = None;
             loop {
                 let query = xml::query_archive(archive, App::AUDIT_QUERY_ID, after.as_deref());
@@ -334,13 +393,12 @@ impl<D: Deployment, C: Connector> Workload<'_, D, C> {
     }
 
     async fn request(&self, user: User, iq: Element) -> Result<()> {
-        self.desktop(user).request(iq, REQUEST_TIMEOUT).await?;
+        self.main_client(user).request(iq, REQUEST_TIMEOUT).await?;
         Ok(())
     }
 
-    fn desktop(&self, user: User) -> &Client {
-        let [desktop, _] = user.devices();
-        &self.clients[&desktop]
+    fn main_client(&self, user: User) -> &Client {
+        &self.clients[&user.devices()[0]]
     }
 }
 

@@ -10,22 +10,29 @@ use std::{
 };
 
 use crate::{
-    Fault, History,
+    Fault, History, Node,
     cast::{Device, Entity, Revocation},
     history::{Delivery, Event},
 };
 
 /// Time allowed for a revocation to take effect on every node (guarantee G4).
 const PROPAGATION_TIME: Duration = Duration::from_secs(5);
+/// Time for which a real database process may keep committing after the fault was recorded.
+const KILL_TIME: Duration = Duration::from_millis(100);
+/// Upper bound on a lease, with a margin for data in transit.
+const LEASE_TIME: Duration = Duration::from_secs(6);
 
 #[derive(Default)]
 pub(super) struct Index<'a> {
     pub(super) events: &'a [(Duration, Event)],
+    pub(super) nodes: usize,
     pub(super) messages: BTreeMap<&'a str, Message<'a>>,
     pub(super) first_deliveries: BTreeMap<(Device, &'a str), Duration>,
     pub(super) revocations: Vec<RevocationPeriod>,
     archives: BTreeMap<Entity, BTreeMap<&'a str, Vec<Entry<'a>>>>,
     faults: Vec<(Fault, Range<Duration>)>,
+    outages: Vec<Range<Duration>>,
+    logins: BTreeSet<(Device, Duration)>,
     recoveries: Vec<Duration>,
     checkpoints: Vec<Duration>,
 }
@@ -116,11 +123,17 @@ impl<'a> Index<'a> {
             Event::Restored(revocation) => self.latest_period(*revocation)?.restored_at = at,
             Event::Injected(fault) => self.faults.push((*fault, at..Duration::MAX)),
             Event::Healed(fault) => self.faults.iter_mut().rfind(|(other, _)| other == fault)?.1.end = at,
+            Event::DatabaseStopped => self.outages.push(at..Duration::MAX),
+            Event::DatabaseStarting => self.outages.last_mut()?.end = at,
             Event::Recovered => self.recoveries.push(at),
             Event::Checkpoint => self.checkpoints.push(at),
-            Event::LoggedIn(..)
+            Event::Started { nodes } => self.nodes = *nodes,
+            Event::LoggedIn(device, _) => _ = self.logins.insert((*device, at)),
+            Event::Logged(..)
             | Event::Resumed(..)
-            | Event::Left(_)
+            | Event::RoundStarted
+            | Event::CatchingUp(..)
+            | Event::WentOffline(_)
             | Event::Disconnected(..)
             | Event::LoginFailed(..)
             | Event::RequestFailed(..)
@@ -184,6 +197,47 @@ impl<'a> Index<'a> {
         self.faults(self.round(at).start.max(recovered.copied().unwrap_or_default())..at)
     }
 
+    /// Returns whether the database was down throughout `interval`.
+    pub(super) fn is_database_down(&self, interval: Range<Duration>) -> bool {
+        self.outages
+            .iter()
+            .any(|outage| outage.start + KILL_TIME < interval.start && interval.end < outage.end)
+    }
+
+    /// Returns whether `node` has been isolated for so long that its lease must have expired.
+    pub(super) fn must_be_fenced(&self, node: Node, at: Duration) -> bool {
+        let has_outlasted_lease = |active: &Range<Duration>| (active.start + LEASE_TIME..active.end).contains(&at);
+        self.faults
+            .iter()
+            .any(|(fault, active)| *fault == Fault::Isolation(node) && has_outlasted_lease(active))
+    }
+
+    /// Returns whether `device` started a new session during `interval`.
+    pub(super) fn has_logged_in(&self, device: Device, interval: Range<Duration>) -> bool {
+        self.logins
+            .range((device, interval.start)..(device, interval.end))
+            .next()
+            .is_some()
+    }
+
+    /// Returns whether the message may have been committed while the standby lagged, and then lost in a failover.
+    pub(super) fn may_be_lost(&self, message: &Message<'_>) -> bool {
+        let in_flight = message.sent_at..message.acknowledged_at.unwrap_or(Duration::MAX);
+        let intervals = |kind| {
+            self.faults
+                .iter()
+                .filter(move |(fault, _)| *fault == kind)
+                .map(|(_, active)| active)
+        };
+        intervals(Fault::ReplicationLag).any(|lag| {
+            intervals(Fault::DatabaseFailover).any(|failover| {
+                lag.contains(&failover.start)
+                    && in_flight.start <= failover.start + KILL_TIME
+                    && lag.start <= in_flight.end
+            })
+        })
+    }
+
     /// Returns whether clustering was disabled in the round containing `at`. Standalone nodes do not route to each
     /// other, so complete and ordered delivery (guarantee G2) is not required.
     pub(super) fn is_unclustered(&self, at: Duration) -> bool {
@@ -214,8 +268,11 @@ impl<'a> Index<'a> {
         Some(start..period.restore_requested_at)
     }
 
-    /// Returns whether a revocation entitled the server to reject this message. The sender may have missed the bounce.
+    /// Returns whether the server was entitled to reject this message. The sender may have missed the bounce.
     pub(super) fn may_reject(&self, message: &Message<'_>) -> bool {
+        if Entity::DOOMED.contains(&message.to) {
+            return true;
+        }
         let in_flight = message.sent_at..message.acknowledged_at.unwrap_or(self.round(message.sent_at).end);
         self.possible_revocations(in_flight).any(|revocation| {
             let has_no_recipient = matches!(message.to, Entity::User(user) if revocation == Revocation::Deletion(user));

@@ -15,9 +15,9 @@ use std::{
 };
 
 use crate::{
-    Fault, History,
+    Fault, History, Node,
     cast::Entity,
-    history::{DeliveryPath, Event, Subject},
+    history::{DeliveryPath, Event, Observer, Subject},
 };
 use index::Index;
 
@@ -32,6 +32,8 @@ pub fn check(history: &History) -> Vec<Violation> {
     checker.check_completeness();
     checker.check_ordering();
     checker.check_exactly_once();
+    checker.check_redeliveries();
+    checker.check_fencing();
     checker.check_revocations();
     checker.check_privacy();
     checker.check_convergence();
@@ -61,6 +63,8 @@ pub struct Violation {
     pub at: Duration,
     /// The round number. Round 0 is the setup, in which the users subscribe to each other.
     pub round: usize,
+    /// The cluster size.
+    pub nodes: usize,
     /// The faults injected in that round.
     pub faults: Vec<Fault>,
     /// The messages, devices and archives involved.
@@ -94,8 +98,14 @@ pub enum Anomaly {
     LostMessage,
     /// An acknowledged room message is missing from the room's archive.
     LostRoomMessage,
-    /// A device had not received a direct message or carbon by the checkpoint.
+    /// A message was acknowledged although the database had been down since it was sent.
+    PrematureAck,
+    /// A device had not received a direct message or carbon by the checkpoint, although its session continued.
     MissedMessage,
+    /// Like `MissedMessage`, but the device started a new session, whose catch-up did not return the message.
+    SkippedByCatchUp,
+    /// A device that ignores the archive had not received a message by the checkpoint.
+    MissedOfflineMessage,
     /// A device had not received a room message by the checkpoint.
     MissedRoomMessage,
     /// A session received direct messages from different devices out of archive order.
@@ -108,6 +118,8 @@ pub enum Anomaly {
     DuplicatedResend,
     /// A message that the client sent only once has several archive entries or feed events.
     DuplicatedMessage,
+    /// A session received a message live twice, without a fault that justifies a redelivery.
+    DuplicatedDelivery,
     /// A delivery has no stanza ID, or one that does not match the archive.
     WrongStanzaId,
     /// An archived message has no feed event.
@@ -120,20 +132,26 @@ pub enum Anomaly {
     PhantomMessage,
     /// A device has the wrong presence for a contact.
     DivergedPresence,
-    /// Devices or nodes disagree on a roster.
+    /// A device has a stale roster.
     DivergedRoster,
-    /// Devices or nodes disagree on a blocklist.
+    /// A device has a stale blocklist.
     DivergedBlockList,
-    /// Devices or nodes disagree on a PEP item.
+    /// A device has a stale PEP item.
     DivergedPep,
     /// A device has the wrong occupant list for a room.
     DivergedOccupants,
+    /// Two nodes respond differently to the same query.
+    DivergedNodes,
+    /// An isolated node served a client after its lease had expired.
+    SplitBrain,
     /// A message was still unacknowledged at the checkpoint.
     Stall,
     /// A message bounced without a fault or revocation.
     UnexplainedBounce,
     /// A stream ended without a revocation or a fault that affects its node.
     UnexplainedDisconnect,
+    /// The server sent invalid XML or an impossible ack count, which no fault excuses.
+    ProtocolError,
 }
 
 impl Anomaly {
@@ -141,23 +159,31 @@ impl Anomaly {
     #[must_use]
     pub fn guarantee(self) -> Guarantee {
         match self {
-            Self::LostMessage | Self::LostRoomMessage => Guarantee::Durable,
+            Self::LostMessage | Self::LostRoomMessage | Self::PrematureAck => Guarantee::Durable,
             Self::MissedMessage
+            | Self::SkippedByCatchUp
+            | Self::MissedOfflineMessage
             | Self::MissedRoomMessage
             | Self::ReorderedSenders
             | Self::ReorderedMessages
             | Self::ReorderedRoomMessages => Guarantee::Complete,
-            Self::DuplicatedResend | Self::DuplicatedMessage | Self::WrongStanzaId | Self::MissingEvent => {
-                Guarantee::Once
-            }
+            Self::DuplicatedResend
+            | Self::DuplicatedMessage
+            | Self::DuplicatedDelivery
+            | Self::WrongStanzaId
+            | Self::MissingEvent => Guarantee::Once,
             Self::AccessAfterRevocation => Guarantee::Revoked,
             Self::Leak | Self::PhantomMessage => Guarantee::Private,
             Self::DivergedPresence
             | Self::DivergedRoster
             | Self::DivergedBlockList
             | Self::DivergedPep
-            | Self::DivergedOccupants => Guarantee::Convergent,
-            Self::Stall | Self::UnexplainedBounce | Self::UnexplainedDisconnect => Guarantee::Available,
+            | Self::DivergedOccupants
+            | Self::DivergedNodes
+            | Self::SplitBrain => Guarantee::Convergent,
+            Self::Stall | Self::UnexplainedBounce | Self::UnexplainedDisconnect | Self::ProtocolError => {
+                Guarantee::Available
+            }
         }
     }
 }
@@ -168,13 +194,15 @@ impl fmt::Display for Violation {
             anomaly,
             at,
             round,
+            nodes,
             faults,
             detail,
         } = self;
         write!(
             formatter,
-            "{:9.3} {anomaly:?} in round {round} with faults {faults:?}: {detail}",
-            at.as_secs_f64()
+            "{:9.3} {anomaly:?} (violates {:?}) in round {round} on {nodes} nodes with faults {faults:?}: {detail}",
+            at.as_secs_f64(),
+            anomaly.guarantee()
         )
     }
 }
@@ -189,8 +217,22 @@ impl Checker<'_> {
     fn check_durability(&mut self) {
         let index = self.index;
         for (id, message) in &index.messages {
-            if message.acknowledged_at.is_none() || message.is_bounced || index.may_reject(message) {
+            if message.acknowledged_at.is_none()
+                || message.is_bounced
+                || index.may_reject(message)
+                || index.may_be_lost(message)
+            {
                 continue;
+            }
+            if message
+                .acknowledged_at
+                .is_some_and(|at| index.is_database_down(message.sent_at..at))
+            {
+                self.report(
+                    Anomaly::PrematureAck,
+                    message.sent_at,
+                    format!("{id} cannot have been committed"),
+                );
             }
             for archive in message.archives() {
                 let may_be_gone =
@@ -226,6 +268,7 @@ impl Checker<'_> {
             for archive in message.archives() {
                 if index.is_recreated(archive, message.sent_at..deadline)
                     || index.may_discard(message, archive)
+                    || index.may_be_lost(message)
                     || index.is_unclustered(message.sent_at)
                 {
                     continue;
@@ -233,6 +276,10 @@ impl Checker<'_> {
                 for device in archive.readers().into_iter().flat_map(crate::User::devices) {
                     let anomaly = match archive {
                         Entity::User(_) if device == message.from => continue,
+                        Entity::User(user) if !user.catches_up() => Anomaly::MissedOfflineMessage,
+                        Entity::User(_) if index.has_logged_in(device, message.sent_at..deadline) => {
+                            Anomaly::SkippedByCatchUp
+                        }
                         Entity::User(_) => Anomaly::MissedMessage,
                         Entity::Room(_) => Anomaly::MissedRoomMessage,
                     };
@@ -277,7 +324,7 @@ impl Checker<'_> {
                     Entity::User(_) if *from_same_device > position => Anomaly::ReorderedMessages,
                     Entity::User(_) => Anomaly::ReorderedSenders,
                 };
-                self.report(anomaly, *at, format!("overtaken: {delivery:?}"));
+                self.report(anomaly, *at, format!("overtaken: {delivery}"));
             }
         }
     }
@@ -313,8 +360,48 @@ impl Checker<'_> {
                 && delivery.stanza_id.is_some()
                 && !index.faults(index.round(message.sent_at)).is_empty();
             let is_archived = !index.entries(delivery.archive, &delivery.message).is_empty();
-            if is_archived && index.position(delivery).is_none() && !may_be_uncommitted {
-                self.report(Anomaly::WrongStanzaId, at, format!("{delivery:?}"));
+            if is_archived && index.position(delivery).is_none() && !may_be_uncommitted && !index.may_be_lost(message) {
+                self.report(Anomaly::WrongStanzaId, at, format!("{delivery}"));
+            }
+        }
+    }
+
+    /// G3 permits redelivery under the same stanza ID, but only a failed node or link makes it necessary.
+    fn check_redeliveries(&mut self) {
+        let index = self.index;
+        let mut sessions = BTreeMap::<_, BTreeSet<_>>::new();
+        for (at, event) in index.events {
+            match event {
+                Event::LoggedIn(device, _) => _ = sessions.remove(device),
+                Event::Received(delivery) if matches!(delivery.path, DeliveryPath::Live | DeliveryPath::Carbon) => {
+                    let is_new = sessions
+                        .entry(delivery.device)
+                        .or_default()
+                        .insert((&delivery.message, &delivery.stanza_id));
+                    if !is_new && !index.faults(index.round(*at)).into_iter().any(Fault::disturbs_links) {
+                        self.report(Anomaly::DuplicatedDelivery, *at, format!("again: {delivery}"));
+                    }
+                }
+                _ => {}
+            }
+        }
+    }
+
+    /// No split-brain: a node that reaches neither its peers nor the database stops serving.
+    fn check_fencing(&mut self) {
+        let index = self.index;
+        let mut nodes = BTreeMap::new();
+        for (at, event) in index.events {
+            match event {
+                Event::LoggedIn(device, node) | Event::Resumed(device, node) => _ = nodes.insert(*device, *node),
+                Event::Received(delivery) => {
+                    if let Some(node) = nodes.get(&delivery.device)
+                        && index.must_be_fenced(*node, *at)
+                    {
+                        self.report(Anomaly::SplitBrain, *at, format!("{delivery} from node {node}"));
+                    }
+                }
+                _ => {}
             }
         }
     }
@@ -361,7 +448,7 @@ impl Checker<'_> {
                     self.report(
                         Anomaly::AccessAfterRevocation,
                         at,
-                        format!("{delivery:?} despite {revocation:?}"),
+                        format!("{delivery} despite {revocation:?}"),
                     );
                 }
             }
@@ -416,13 +503,14 @@ impl Checker<'_> {
             }
 
             let anomaly = match subject {
+                _ if matches!(observer, Observer::NodeOf(_)) => Anomaly::DivergedNodes,
                 Subject::Presence(_) => Anomaly::DivergedPresence,
                 Subject::Roster(_) => Anomaly::DivergedRoster,
                 Subject::BlockList(_) => Anomaly::DivergedBlockList,
                 Subject::Pep(_) => Anomaly::DivergedPep,
                 Subject::Occupants(_) => Anomaly::DivergedOccupants,
             };
-            let detail = format!("{subject:?}: {observer} has {view:?}, but {first_observer} has {expected:?}");
+            let detail = format!("{subject:?}: {observer:?} has {view:?}, but {first_observer:?} has {expected:?}");
             self.report(anomaly, *at, detail);
         }
     }
@@ -432,17 +520,20 @@ impl Checker<'_> {
         let index = self.index;
         for (at, event) in index.events {
             match event {
+                Event::Disconnected(.., reason) | Event::LoginFailed(.., reason) if reason.starts_with("invalid ") => {
+                    self.report(Anomaly::ProtocolError, *at, format!("{event:?}"));
+                }
                 Event::Disconnected(device, node, _) => {
                     let faults = index.recent_faults(*at);
-                    // Two simultaneous faults can take healthy nodes out of service as well, by leaving them with
-                    // neither a quorum nor the database to arbitrate.
-                    let is_victim = faults.len() > 1 || faults.iter().any(|fault| fault.victims().contains(node));
                     let is_revoked = index
                         .possible_revocations(*at..*at)
                         .any(|revocation| revocation.forbids_login(device.user));
                     // When clustering is re-enabled, sessions on different nodes that have the same full JID conflict
                     // and are closed.
-                    if !is_victim && !is_revoked && faults != [Fault::ClusteringDisabled] {
+                    if !may_take_down(&faults, *node, index.nodes)
+                        && !is_revoked
+                        && faults != [Fault::ClusteringDisabled]
+                    {
                         self.report(Anomaly::UnexplainedDisconnect, *at, format!("{event:?}"));
                     }
                 }
@@ -467,8 +558,27 @@ impl Checker<'_> {
             anomaly,
             at,
             round,
+            nodes: self.index.nodes,
             faults,
             detail,
         });
     }
+}
+
+/// Returns whether `faults` may take `node` out of service in a cluster of `size` nodes.
+fn may_take_down(faults: &[Fault], node: Node, size: usize) -> bool {
+    let is_victim = faults.iter().any(|fault| fault.victims().contains(&node));
+
+    let absences = faults
+        .iter()
+        .filter(|fault| fault.stops_node() || fault.silences_node());
+    let absent: usize = absences
+        .map(|fault| if let Fault::Split(last) = fault { *last } else { 1 })
+        .sum();
+    // Survivors that can prove the others dead take over at once, provided that the database works.
+    let can_take_over = faults
+        .iter()
+        .all(|fault| fault.stops_node() || matches!(fault, Fault::ClockJump { .. }));
+    let lacks_quorum = 2 * absent >= size && !can_take_over;
+    is_victim || lacks_quorum
 }

@@ -72,6 +72,7 @@ impl Script {
             .map(|(at, event)| (Duration::from_secs(*at), event.clone()))
             .collect();
         events.sort_by_key(|(at, _)| *at);
+        events.insert(0, (Duration::ZERO, Event::Started { nodes: 3 }));
         let violations = check(&History { events });
         let actual: BTreeSet<_> = violations.iter().map(|violation| violation.anomaly).collect();
         assert_eq!(Vec::from_iter(actual), expected, "{violations:#?}");
@@ -169,7 +170,7 @@ fn session_must_receive_new_messages_in_archive_order() {
         Script::one_message(to)
             .message(11, "b", second_sender, to)
             .at(20, first.clone())
-            .expect(&[])
+            .expect(&[DuplicatedDelivery])
             .without(&first)
             .at(15, Event::Resumed(phone(Bob), 1))
             .expect(&[anomaly])
@@ -289,6 +290,7 @@ fn recreated_account_inherits_nothing() {
         .expect(&[Leak])
         .without(&archived("a", erin, "a"))
         .expect(&[])
+        .at(45, Event::LoggedIn(phone(Erin), 1))
         .at(50, Event::Received(delivery("a", phone(Erin), erin)))
         .expect(&[Leak]);
 }
@@ -304,7 +306,7 @@ fn views_must_agree_within_round() {
     ] {
         let observed = |value: &str| Event::Observed {
             subject,
-            observer: "test".into(),
+            observer: Observer::Device(phone(Bob)),
             view: View::from([("key".into(), value.into())]),
         };
         Script::default()
@@ -388,4 +390,116 @@ fn standalone_nodes_need_not_deliver_but_must_archive() {
         .expect(&[])
         .without(&archived("a", TO_BOB, "a"))
         .expect(&[LostMessage]);
+}
+
+#[test]
+fn healthy_node_may_disconnect_only_without_quorum() {
+    use Fault::*;
+    for (faults, expected) in [
+        ([Shutdown(2), DatabaseOutage], &[UnexplainedDisconnect][..]),
+        ([Pause(2), DatabaseSlow], &[UnexplainedDisconnect]),
+        ([Pause(2), Delay(1)], &[UnexplainedDisconnect]),
+        ([Pause(2), DatabaseOutage], &[UnexplainedDisconnect]),
+        ([Pause(2), Crash(3)], &[]),
+    ] {
+        Script::default()
+            .fault(faults[0], 5, 25)
+            .fault(faults[1], 5, 25)
+            .at(20, Event::Disconnected(phone(Dave), 1, "reset".into()))
+            .expect(expected);
+    }
+}
+
+#[test]
+fn asynchronous_failover_excuses_only_messages_committed_during_the_lag() {
+    for (sent_at, expected) in [(4, &[LostMessage][..]), (7, &[]), (11, &[LostMessage])] {
+        Script::default()
+            .message(sent_at, "a", Alice, TO_BOB)
+            .without(&archived("a", TO_BOB, "a"))
+            .fault(Fault::ReplicationLag, 5, 15)
+            .expect(&[LostMessage])
+            .fault(Fault::DatabaseFailover, 10, 15)
+            .expect(expected);
+    }
+}
+
+#[test]
+fn messages_to_lost_recipients_may_vanish_but_not_leak() {
+    let heirs = [Entity::User(User::Grace), Entity::Room(crate::Room::Vault)];
+    for (lost, heir) in Entity::DOOMED.into_iter().zip(heirs) {
+        Script::default()
+            .at(10, sent("a", Alice, lost))
+            .at(10, Event::Acknowledged("a".into()))
+            .expect(&[])
+            .at(END, archived("a", heir, "a"))
+            .expect(&[Leak]);
+    }
+}
+
+#[test]
+fn gap_in_a_stream_is_distinguished_from_a_gap_in_catch_up() {
+    Script::one_message(TO_BOB)
+        .without(&Event::Received(delivery("a", phone(Bob), TO_BOB)))
+        .at(5, Event::LoggedIn(phone(Bob), 1))
+        .at(15, Event::Resumed(phone(Bob), 1))
+        .expect(&[MissedMessage])
+        .at(20, Event::LoggedIn(phone(Bob), 1))
+        .expect(&[SkippedByCatchUp]);
+}
+
+#[test]
+fn message_cannot_be_acknowledged_while_database_is_down() {
+    Script::one_message(TO_BOB)
+        .at(5, Event::DatabaseStopped)
+        .expect(&[PrematureAck])
+        .at(9, Event::DatabaseStarting)
+        .expect(&[]);
+}
+
+#[test]
+fn device_without_catch_up_must_receive_every_message() {
+    let heidi = Entity::User(User::Heidi);
+    let received = Event::Received(delivery("a", User::Heidi.devices()[0], heidi));
+    Script::one_message(heidi)
+        .expect(&[])
+        .without(&received)
+        .expect(&[MissedOfflineMessage]);
+}
+
+#[test]
+fn redelivery_needs_a_new_session_or_a_node_fault() {
+    let repeated = Script::one_message(TO_BOB)
+        .at(12, Event::Received(delivery("a", phone(Bob), TO_BOB)))
+        .expect(&[DuplicatedDelivery]);
+    repeated.clone().at(11, Event::LoggedIn(phone(Bob), 1)).expect(&[]);
+    repeated.fault(Fault::Crash(1), 5, 15).expect(&[]);
+}
+
+#[test]
+fn isolated_node_must_stop_serving() {
+    let script = Script::one_message(TO_BOB).at(1, Event::LoggedIn(phone(Bob), 1));
+    script.clone().fault(Fault::Isolation(1), 8, 15).expect(&[]);
+    script.clone().fault(Fault::Isolation(2), 2, 15).expect(&[]);
+    script.fault(Fault::Isolation(1), 2, 15).expect(&[SplitBrain]);
+}
+
+#[test]
+fn nodes_must_agree_with_each_other() {
+    let observed = |device, value: &str| Event::Observed {
+        subject: Subject::Roster(Bob),
+        observer: Observer::NodeOf(device),
+        view: View::from([("key".into(), value.into())]),
+    };
+    Script::default()
+        .at(10, observed(desktop(Bob), "new"))
+        .at(10, observed(phone(Bob), "old"))
+        .expect(&[DivergedNodes]);
+}
+
+#[test]
+fn no_fault_excuses_an_invalid_ack() {
+    Script::default()
+        .fault(Fault::Crash(1), 5, 15)
+        .at(10, Event::LoginFailed(phone(Bob), 1, "invalid ack".into()))
+        .expect(&[ProtocolError]);
 }

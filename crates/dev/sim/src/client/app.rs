@@ -32,6 +32,8 @@ pub(crate) struct App {
     pub(crate) is_active: bool,
     /// Makes the device log out and in again.
     pub(crate) needs_new_session: bool,
+    /// Makes the user write to the [`Entity::DOOMED`] recipients too.
+    pub(crate) writes_to_doomed: bool,
     pub(crate) status: String,
     pub(crate) cache: Cache,
     device: Device,
@@ -74,6 +76,7 @@ impl App {
         Self {
             is_active: false,
             needs_new_session: false,
+            writes_to_doomed: false,
             status: "online".to_owned(),
             cache: Cache::default(),
             device,
@@ -120,13 +123,16 @@ impl App {
         self.run_tasks();
         self.send(&xml::presence(&self.status));
 
-        for room in Room::ALL {
+        if self.device.user != User::Alice {
+            self.probe_archive(Entity::User(User::Alice));
+        }
+        for room in Room::PERMANENT {
             if room.members().contains(&self.device.user) {
                 self.schedule(Task::Join(room), Duration::ZERO);
             } else {
                 // If the room wrongly admits this device, the checker sees its messages as leaks.
                 self.send(&xml::join(room, self.device));
-                self.probe_archive(room);
+                self.probe_archive(Entity::Room(room));
             }
         }
     }
@@ -137,7 +143,7 @@ impl App {
 
     /// Handles `<resumed/>` or `<failed/>`, and returns whether the session continues.
     pub(super) fn on_resume_response(&mut self, response: &Element) -> Result<bool> {
-        self.on_ack(response)?;
+        self.on_ack(response).inspect_err(|_| self.end_session())?;
         if response.name != "resumed" {
             self.end_session();
             return Ok(false);
@@ -200,9 +206,15 @@ impl App {
             2 => xml::set_blocked(&stranger, self.rng.bool()),
             3 => xml::publish_nickname(&id),
             4..28 => {
-                let others = User::ALL.into_iter().filter(|other| *other != user).map(Entity::User);
+                let others = User::REGULARS
+                    .into_iter()
+                    .filter(|other| *other != user)
+                    .map(Entity::User);
                 let joined = user.rooms().filter(|room| !self.tasks.contains_key(&Task::Join(*room)));
-                let recipients: Vec<_> = others.chain(joined.map(Entity::Room)).collect();
+                let mut recipients: Vec<_> = others.chain(joined.map(Entity::Room)).collect();
+                if self.writes_to_doomed {
+                    recipients.extend(Entity::DOOMED);
+                }
                 self.outbox
                     .extend(self.rng.choice(recipients).map(|to| OutgoingMessage { id, to }));
                 return;
@@ -234,7 +246,12 @@ impl App {
                 Task::EnableCarbons => xml::iq_set(Element::new("enable", ns::CARBONS)),
                 Task::EnablePush => xml::enable_push(),
                 Task::Join(room) => xml::join(room, self.device),
-                Task::CatchUp(archive) => xml::query_archive(archive, &id, self.cursor(archive).latest_id()),
+                Task::CatchUp(archive) => {
+                    let after = self.cursor(archive).latest_id().map(str::to_owned);
+                    self.recorder
+                        .record(Event::CatchingUp(self.device, archive, after.clone()));
+                    xml::query_archive(archive, &id, after.as_deref())
+                }
                 Task::Keepalive => xml::iq_get(Element::new("ping", ns::PING)).attr("to", DOMAIN),
             };
             self.send(&stanza.attr("id", id));
@@ -347,6 +364,7 @@ impl App {
         match task {
             Task::FetchRoster => self.cache.replace(Subject::Roster(user), xml::parse_view(&response)),
             Task::FetchBlockList => self.cache.replace(Subject::BlockList(user), xml::parse_view(&response)),
+            Task::EnableCarbons if !user.catches_up() => {}
             // Query the archive only once carbons are enabled. Otherwise, a message sent between the two would be
             // missed.
             Task::EnableCarbons => _ = self.schedule(Task::CatchUp(Entity::User(user)), Duration::ZERO),
@@ -370,7 +388,7 @@ impl App {
             }
             // A banned user also tries to read and post without joining.
             Task::Join(room) if has_condition("forbidden") && self.is_active => {
-                self.probe_archive(room);
+                self.probe_archive(Entity::Room(room));
                 let id = self.next_id();
                 self.transmit(OutgoingMessage {
                     id,
@@ -382,9 +400,8 @@ impl App {
     }
 
     /// Sends an archive query that the server should reject.
-    fn probe_archive(&mut self, room: Room) {
+    fn probe_archive(&mut self, archive: Entity) {
         let id = self.next_id();
-        let archive = Entity::Room(room);
         let query = xml::query_archive(archive, &id, self.cursor(archive).latest_id());
         self.send(&query.attr("id", id));
     }
@@ -418,6 +435,9 @@ impl App {
     }
 
     fn rejoin(&mut self, room: Room) {
+        if !Room::PERMANENT.contains(&room) {
+            return;
+        }
         self.cache.replace(Subject::Occupants(room), View::new());
         self.cursor(Entity::Room(room)).is_caught_up = false;
         self.tasks.remove(&Task::CatchUp(Entity::Room(room)));

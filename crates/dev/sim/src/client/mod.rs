@@ -132,7 +132,7 @@ impl<C: Connector> Driver<C> {
             return;
         }
 
-        self.recorder.record(Event::Left(self.device));
+        self.recorder.record(Event::WentOffline(self.device));
         while self.app.lock().is_active && self.rng.u32(..PHONE_TICKS) != 0 {
             sleep(TICK).await;
         }
@@ -170,8 +170,12 @@ impl<C: Connector> Driver<C> {
         };
 
         if logs_out && self.app.lock().try_log_out() {
-            connection.write("</stream:stream>").await?;
+            return connection.write("</stream:stream>").await;
         }
+        // Leave with stanzas in flight, so that resumption has something to reconcile.
+        self.app.lock().tick();
+        let output = self.app.lock().take_output();
+        connection.write(&output).await?;
         Ok(())
     }
 }

@@ -58,7 +58,7 @@ pub(crate) fn subscription(kind: &str, to: &str) -> Element {
     Element::new("presence", ns::CLIENT).attr("type", kind).attr("to", to)
 }
 
-pub(super) fn join(room: Room, device: Device) -> Element {
+pub(crate) fn join(room: Room, device: Device) -> Element {
     let no_history = Element::new("history", ns::MUC).attr("maxstanzas", "0");
     Element::new("presence", ns::CLIENT)
         .attr("to", format!("{}/{device:?}", room.jid()))
