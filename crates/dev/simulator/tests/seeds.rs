@@ -1,0 +1,68 @@
+//! Runs the simulator on fixed seeds. `cargo xtask test` includes these tests, but plain `cargo test` does not.
+
+#![cfg(target_os = "linux")]
+
+use std::process::Command;
+
+/// Declares one test per command line. A test that names an anomaly expects the run to fail with it.
+macro_rules! runs {
+    ($($name:ident: $arguments:literal $(=> $anomaly:literal)?,)+) => {$(
+        #[test]
+        #[ignore = "slow"]
+        fn $name() {
+            crate::check($arguments, &[$($anomaly)?]);
+        }
+    )+};
+}
+
+// Together, these seeds reach every kind of fault and every cluster size.
+mod guarantees_hold {
+    runs! {
+        with_clustering_disabled: "1",
+        with_crash_and_full_disk: "2",
+        with_slow_links_and_partition: "5",
+        with_clock_jump_on_single_node: "7",
+        with_full_links: "22",
+        with_shutdown_and_unknown_commits: "26",
+        with_lost_commits: "29",
+        without_faults_and_with_stalled_database: "30",
+        with_database_outage: "31",
+        with_split_and_pause: "--from 1 --count 1 --nodes 5 --with Split,Pause",
+    }
+}
+
+runs! {
+    seed_replays_exactly: "2 --check-determinism",
+    // Only in `cargo xtask soak`.
+    hundred_seeds_replay_exactly: "--from 1 --count 100 --check-determinism",
+}
+
+// Full tier. Each run has several seeds, because a change in timing may keep one of them from triggering the bug.
+mod finds {
+    runs! {
+        skipped_resync: "45 48 63 --nodes 3 --plant skip-resync" => "AccessAfterRevocation",
+        reused_ids: "29 33 --plant reuse-ids" => "Leak",
+        lingering_after_leaving: "93 --plant linger-after-leaving" => "UnexplainedDisconnect",
+        stream_gap: "6 14 --deny stream-gap" => "MissedMessage",
+        catch_up_gap: "2 14 --deny catch-up-gap" => "SkippedByCatchUp",
+        duplicate_resend: "2 7 --deny duplicate-resend" => "DuplicatedResend",
+    }
+}
+
+fn check(arguments: &str, expected_anomalies: &[&str]) {
+    let output = Command::new(env!("CARGO_BIN_EXE_simulator"))
+        .args(["--jobs", "1", "--keep-going"])
+        .args(arguments.split(' '))
+        .output()
+        .expect("the simulator starts");
+    let stdout = String::from_utf8_lossy(&output.stdout);
+    println!(
+        "$ cargo xtask sim {arguments}\n{stdout}{}",
+        String::from_utf8_lossy(&output.stderr)
+    );
+
+    assert_eq!(output.status.success(), expected_anomalies.is_empty());
+    for anomaly in expected_anomalies {
+        assert!(stdout.contains(anomaly), "{anomaly} was not found");
+    }
+}
