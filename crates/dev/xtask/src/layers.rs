@@ -16,7 +16,10 @@ use crate::metadata::{Crate, Metadata};
 /// The subdirectories of `crates/` and their layers, both ordered from highest to lowest. New crates must be added
 /// here.
 const LAYOUT: [(&str, &[&[&str]]); 9] = [
-    ("dev", &[&["bench", "fuzz", "sim", "testkit", "testkit_ops", "xtask"]]),
+    (
+        "dev",
+        &[&["bench", "fuzz", "sim", "simulator", "testkit", "testkit_ops", "xtask"]],
+    ),
     ("server", &[&["hearth"], &["assembly"]]),
     (
         "admin",
@@ -196,7 +199,8 @@ fn check_dependency(name: &str, position: Position, dependency: &str) -> Option<
 
 fn check_layer(name: &str, position: Position, dependency: &str) -> Option<String> {
     let reason = match (position, self::position(dependency)?) {
-        (_, _) if dependency == "hearth" => "is the server's binary",
+        // The simulator runs the whole server, including its startup code.
+        (_, _) if dependency == "hearth" && name != "simulator" => "is the server's binary",
         (Layer(own, _), Layer(other, _)) if other < own => "is in a higher directory",
         (Layer(own, _), Layer(other, _)) if other > own => return None,
         (Layer(_, own), Layer(_, other)) if other == own => "is in the same layer",

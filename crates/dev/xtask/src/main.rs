@@ -34,6 +34,7 @@ cargo xtask test [FILTER]…   run the default tier, or only tests whose name, b
                              need root, and unpacks any missing databases, clients and browser into target/tools
     --full                   also run the slow tests and those that need root or system packages
     --yes                    install system packages without prompting (also accepted by soak and pictures)
+cargo xtask sim [OPTION]…    check the delivery guarantees on simulated clusters under random faults; see --help
 cargo xtask soak [FILTER]…   run the extended fault and load tests against a release build (takes hours), followed by
                              fuzzing if no FILTER is given
     --from COMMIT            also build COMMIT, for the `rolling` test to upgrade from; must precede the filters
@@ -89,6 +90,7 @@ fn main() -> ExitCode {
             ExitCode::SUCCESS
         }
         ["run", arguments @ ..] => exit_code(run::run(arguments)),
+        ["sim", arguments @ ..] => exit_code(run::simulator(arguments)),
         ["verify"] => exit_code(verify::verify()),
         ["fix"] => exit_code(verify::fix()),
         ["xeps"] => exit_code(xeps::write()),

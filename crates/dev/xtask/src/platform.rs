@@ -40,6 +40,42 @@ const BYPASSES: &[(&str, &str, &[&str])] = &[
     ),
 ];
 
+/// Crates that the simulator runs in addition to `CRATES`. They may read the system clock, which it overrides.
+const OTHER_SIMULATED_CRATES: &[&str] = &[
+    "api",
+    "base",
+    "certificates",
+    "hearth",
+    "integrations",
+    "ops",
+    "protocol",
+    "sim",
+    "storage",
+    "transport",
+];
+
+/// Sources of nondeterminism that the simulator cannot override, in the same format as `BYPASSES`.
+const UNSEEDED: &[(&str, &str, &[&str])] = &[
+    (
+        "spawn_blocking",
+        "base::blocking::spawn",
+        &["base/src/blocking.rs", "http_client/resolver.rs"],
+    ),
+    ("thread::spawn", "base::blocking::spawn", &[]),
+    (
+        "available_parallelism",
+        "base::blocking::parallelism",
+        &["base/src/blocking.rs", "node_metrics.rs"],
+    ),
+    ("foldhash::", "base::hash", &["base/src/hash.rs", "state/shards.rs"]),
+    ("hashbrown::HashMap", "base::hash", &[]),
+    ("hashbrown::HashSet", "base::hash", &[]),
+    ("getrandom::", "base::random", &["base/src/random.rs"]),
+    ("aws_lc_rs::rand", "base::random", &["link/ca.rs"]),
+    ("Rng::new(", "base::random", &[]),
+    ("by_key(Arc::as_ptr", "a key other than a memory address", &[]),
+];
+
 /// Functions that replace an OS facility with a simulated one.
 const SUBSTITUTIONS: &[&str] = &[
     "install_on_this_thread(",
@@ -47,15 +83,24 @@ const SUBSTITUTIONS: &[&str] = &[
     "substitute_lease_clock(",
     "substitute_random(",
     "substitute_network(",
+    "substitute_database(",
+    "substitute_thread_pool(",
+    "set_failpoints(",
 ];
 
 /// Non-test paths that may call the `SUBSTITUTIONS`.
-const MAY_SUBSTITUTE: &[&str] = &["/assembly/src/platform.rs", "/fuzz/", "/sim/", "/testkit/", "/xtask/"];
+const MAY_SUBSTITUTE: &[&str] = &[
+    "/assembly/src/platform.rs",
+    "/fuzz/",
+    "/simulator/",
+    "/testkit/",
+    "/xtask/",
+];
 
 /// Returns one message per forbidden call.
 pub(crate) fn violations() -> Result<Vec<String>> {
     let files = sources::rust_files("crates*/src/*.rs")?;
-    for name in CRATES {
+    for name in CRATES.iter().chain(OTHER_SIMULATED_CRATES) {
         ensure!(
             files.iter().any(|(path, _)| is_in_crate(path, name)),
             "crate {name} not found; update `CRATES` in xtask"
@@ -82,15 +127,16 @@ fn check(path: &str, source: &str) -> Vec<String> {
             }
         }
     }
-    if !CRATES.iter().any(|name| is_in_crate(path, name)) {
+
+    let is_in = |crates: &[&str]| crates.iter().any(|name| is_in_crate(path, name));
+    if is_in(CRATES) || is_in(OTHER_SIMULATED_CRATES) {
+        violations.extend(forbidden_calls(path, &code, UNSEEDED));
+    }
+    if !is_in(CRATES) {
         return violations;
     }
 
-    for &(call, replacement, exempt) in BYPASSES {
-        if code.contains(call) && !exempt.iter().any(|file| path.ends_with(*file)) {
-            violations.push(format!("{path}: `{call}` bypasses the platform; use `{replacement}`"));
-        }
-    }
+    violations.extend(forbidden_calls(path, &code, BYPASSES));
     let imports_std_instant = code
         .split(';')
         .any(|item| item.contains("use std::") && item.contains("Instant"));
@@ -100,6 +146,14 @@ fn check(path: &str, source: &str) -> Vec<String> {
         ));
     }
     violations
+}
+
+fn forbidden_calls(path: &str, code: &str, rules: &[(&str, &str, &[&str])]) -> Vec<String> {
+    rules
+        .iter()
+        .filter(|(call, _, exempt)| code.contains(call) && !exempt.iter().any(|file| path.ends_with(file)))
+        .map(|(call, replacement, _)| format!("{path}: `{call}` bypasses the platform; use `{replacement}`"))
+        .collect()
 }
 
 /// Drops top-level `#[cfg(test)]` items. Relies on the indentation that the format check enforces.
@@ -131,5 +185,14 @@ mod tests {
         assert_eq!(count("use std::time::Instant;\nInstant::now();"), 1);
         assert_eq!(count("use tokio::time::Instant;\nInstant::now();"), 0);
         assert_eq!(count("platform.install_on_this_thread();"), 1);
+    }
+
+    #[test]
+    fn unseeded_sources_are_reported_only_in_simulated_crates() {
+        for source in ["tokio::task::spawn_blocking(work);", "use foldhash::HashMap;"] {
+            assert_eq!(check("crates/extensions/muc/src/room.rs", source).len(), 1);
+            assert_eq!(check("crates/storage/storage/src/log.rs", source).len(), 1);
+            assert_eq!(check("crates/admin/import/src/lib.rs", source).len(), 0);
+        }
     }
 }

@@ -1,4 +1,5 @@
-//! `cargo xtask run`: installs any missing web assets, then builds and starts the server.
+//! `cargo xtask run`: installs any missing web assets, then builds and starts the server. `cargo xtask sim`
+//! builds and starts the simulator.
 
 use std::os::unix::process::CommandExt as _;
 use std::path::Path;
@@ -26,6 +27,14 @@ pub(crate) fn run(arguments: &[&str]) -> Result<bool> {
     // Use exec so that Ctrl-C and other signals reach the server directly.
     let error = Command::new(target.join("debug/hearth")).args(arguments).exec();
     bail!("failed to start the server: {error}")
+}
+
+/// Runs an optimized build of the simulator with `arguments`.
+pub(crate) fn simulator(arguments: &[&str]) -> Result<bool> {
+    let error = cargo(["run", "--profile", "sim", "--package", "simulator", "--"])
+        .args(arguments)
+        .exec();
+    bail!("failed to run cargo: {error}")
 }
 
 /// Installs the web client and the manual under `target`. Failures are not fatal, since the server runs without them.

@@ -8,7 +8,7 @@ use super::{Options, Phase, Runner, Summary, Tier, earlier, fuzz};
 use crate::metadata::Metadata;
 
 /// Filterset for the tests that can be scaled up.
-const LONG_TESTS: &str = "(package(tests) & (binary(cluster) | binary(kill))) | (package(cluster) & test(simulation)) | (binary(hostile) & test(cycles)) | (package(bench) & test(reconnect_storm)) | (binary(servers) & test(/^directory::/))";
+const LONG_TESTS: &str = "(package(tests) & (binary(cluster) | binary(kill))) | (package(cluster) & test(simulation)) | test(hundred_seeds) | (binary(hostile) & test(cycles)) | (package(bench) & test(reconnect_storm)) | (binary(servers) & test(/^directory::/))";
 
 /// Filterset for the tests that run a cluster of mixed versions, and require `--from` to name version 0.1.0. They run
 /// instead of [`LONG_TESTS`] if `MIXED_VERSION_FILTER` is given on the command line.
@@ -21,7 +21,6 @@ const SCALE_ENV: &[(&str, &str)] = &[
     ("HEARTH_CLUSTER_BINDS", "1000"),
     ("HEARTH_CLUSTER_FAILOVERS", "10"),
     ("HEARTH_CLUSTER_HERD", "15000"),
-    ("HEARTH_CLUSTER_MATRIX_RUNS", "3"),
     ("HEARTH_CLUSTER_MESSAGES", "50000"),
     ("HEARTH_CLUSTER_PAIRS", "12"),
     ("HEARTH_CLUSTER_STARTS", "20"),
