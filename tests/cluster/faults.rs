@@ -1,15 +1,10 @@
-//! Injects and heals node, network and database faults.
+//! Injects and heals node and network faults.
 
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result};
-use tokio::task::block_in_place;
 
-use crate::{
-    TIMEOUT,
-    fleet::Fleet,
-    net::Peer::{Database, Server},
-};
+use crate::{TIMEOUT, fleet::Fleet, net::Peer::Server};
 
 /// The Raft role of the node that a fault targets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -23,26 +18,12 @@ pub(crate) enum Role {
 pub(crate) enum Fault {
     /// Kills the node with SIGKILL.
     Kill(Role),
-    /// Kills the node and one other member simultaneously.
-    KillTwo(Role),
-    /// Kills every node.
-    KillAll,
-    /// Pauses the node with SIGSTOP.
-    Pause(Role, Duration),
     /// Cuts power to the node's machine and restores it later.
     PowerLoss(Role),
-    /// Partitions the node from all its peers, in both directions.
-    Partition(Role),
-    /// Partitions the node and one other member from the rest.
-    PartitionTwo(Role),
     /// Drops all packets from the node to one peer.
     OneWay(Role),
     /// Partitions two followers from each other while the leader still reaches both.
     Triangle,
-    /// Stops the database.
-    DatabaseOutage(Duration),
-    /// Partitions the node from the database.
-    DatabasePartition(Role, Duration),
     /// Toggles the link between the leader and a follower every second.
     Flap(Duration),
 }
@@ -53,7 +34,7 @@ const FLAP_INTERVAL: Duration = Duration::from_secs(1);
 /// Node numbers by role, captured before a fault is injected.
 #[derive(Clone, Copy)]
 pub(crate) struct Members {
-    pub(crate) leader: usize,
+    leader: usize,
     pub(crate) follower: usize,
     /// A third member, if there is one.
     third: Option<usize>,
@@ -71,17 +52,17 @@ impl Members {
     }
 
     /// Returns the node with `role`, followed by a node with the opposite role.
-    pub(crate) fn victim_and_other(self, role: Role) -> (usize, usize) {
+    fn victim_and_other(self, role: Role) -> (usize, usize) {
         match role {
             Role::Leader => (self.leader, self.follower),
             Role::Follower => (self.follower, self.leader),
         }
     }
 
-    /// Returns the node with `role` and the third member.
-    fn two_victims(self, role: Role) -> Result<[usize; 2]> {
+    /// Returns the follower and the third member.
+    fn two_followers(self) -> Result<[usize; 2]> {
         Ok([
-            self.victim_and_other(role).0,
+            self.follower,
             self.third.context("this fault needs at least three nodes")?,
         ])
     }
@@ -96,39 +77,10 @@ impl Fault {
                 fleet.kill(victim);
                 return Ok(vec![victim]);
             }
-            Self::KillTwo(role) => {
-                let two = members.two_victims(role)?;
-                two.iter().for_each(|victim| fleet.kill(*victim));
-                return Ok(two.to_vec());
-            }
-            Self::KillAll => {
-                let all: Vec<_> = fleet.active().collect();
-                all.iter().for_each(|victim| fleet.kill(*victim));
-                return Ok(all);
-            }
-            Self::Pause(role, _) => {
-                let (victim, _) = members.victim_and_other(role);
-                fleet.pause(victim)?;
-                return Ok(vec![victim]);
-            }
             Self::PowerLoss(role) => {
                 let (victim, _) = members.victim_and_other(role);
                 fleet.power_off(victim)?;
                 return Ok(vec![victim]);
-            }
-            Self::Partition(role) => {
-                let (victim, other) = members.victim_and_other(role);
-                fleet.partition(&[victim])?;
-                // In a two-node cluster, either side may survive.
-                match fleet.size() {
-                    2 => vec![fleet.wait_for_non_member(&[victim, other], TIMEOUT).await?],
-                    _ => vec![victim],
-                }
-            }
-            Self::PartitionTwo(role) => {
-                let two = members.two_victims(role)?;
-                fleet.partition(&two)?;
-                two.to_vec()
             }
             Self::OneWay(role) => {
                 let (from, to) = members.victim_and_other(role);
@@ -136,17 +88,9 @@ impl Fault {
                 vec![fleet.wait_for_non_member(&[from, to], TIMEOUT).await?]
             }
             Self::Triangle => {
-                let [one, other] = members.two_victims(Role::Follower)?;
+                let [one, other] = members.two_followers()?;
                 fleet.net()?.cut(Server(one), Server(other))?;
                 vec![fleet.wait_for_non_member(&[one, other], TIMEOUT).await?]
-            }
-            Self::DatabaseOutage(_) => {
-                block_in_place(|| fleet.database()?.stop())?;
-                return Ok(Vec::new());
-            }
-            Self::DatabasePartition(role, _) => {
-                fleet.net()?.cut(Server(members.victim_and_other(role).0), Database)?;
-                return Ok(Vec::new());
             }
             Self::Flap(_) => return Ok(Vec::new()),
         };
@@ -174,22 +118,14 @@ impl Fault {
     pub(crate) fn heal(self, fleet: &mut Fleet, victims: &[usize], members: Members) -> Result<()> {
         match self {
             Self::Kill(_) => return victims.iter().try_for_each(|victim| fleet.restart(*victim)),
-            Self::KillTwo(_) | Self::KillAll => return fleet.start_all(),
-            Self::Pause(..) => return victims.iter().try_for_each(|victim| fleet.resume(*victim)),
             Self::PowerLoss(_) => return victims.iter().try_for_each(|victim| fleet.power_on(*victim)),
-            Self::Partition(role) => fleet.heal_partition(&[members.victim_and_other(role).0])?,
-            Self::PartitionTwo(role) => fleet.heal_partition(&members.two_victims(role)?)?,
             Self::OneWay(role) => {
                 let (from, to) = members.victim_and_other(role);
                 fleet.net()?.restore_packets(Server(from), Server(to))?;
             }
             Self::Triangle => {
-                let [one, other] = members.two_victims(Role::Follower)?;
+                let [one, other] = members.two_followers()?;
                 fleet.net()?.heal(Server(one), Server(other))?;
-            }
-            Self::DatabaseOutage(_) => block_in_place(|| fleet.database()?.restart())?,
-            Self::DatabasePartition(role, _) => {
-                fleet.net()?.heal(Server(members.victim_and_other(role).0), Database)?;
             }
             Self::Flap(_) => {}
         }

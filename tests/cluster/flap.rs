@@ -7,10 +7,11 @@ use protocol::{Element, Jid};
 
 use crate::{
     TIMEOUT,
+    faults::Fault,
     fleet::{Fleet, name},
     from_env,
     net::Peer::Server,
-    network_fleet::NAMES,
+    network_fleet::{NAMES, NetworkFleet},
     user::{Mark, TestUser, body, chat},
 };
 
@@ -57,6 +58,14 @@ async fn messages_arrive_in_order_during_partial_partition() -> Result<()> {
     let was_stable = chat_over_flapping_link(3, &cycle, Duration::from_secs(15)).await?;
     ensure!(!was_stable, "no node was expelled");
     Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn follower_accepts_login_while_link_to_leader_flaps() -> Result<()> {
+    let duration = Duration::from_secs(from_env("HEARTH_CLUSTER_FLAP_SECS", 15)?);
+    let mut network_fleet = NetworkFleet::start(3).await?;
+    network_fleet.run_fault(Fault::Flap(duration)).await?;
+    network_fleet.fleet.finish()
 }
 
 /// Has one user per node message all the others while the link between n1 and n2 flaps. Returns whether every node

@@ -5,8 +5,7 @@
 //! limits.
 //!
 //! Tests with network faults use a private network (`net.rs`) and require root. `faults.rs` defines the faults, and
-//! `acked_messages.rs` checks that no acknowledged message is lost. `matrix.rs` runs every fault
-//! `HEARTH_CLUSTER_MATRIX_RUNS` times and prints a table of recovery times.
+//! `acked_messages.rs` checks that no acknowledged message is lost.
 //!
 //! These environment variables scale the tests (defaults in parentheses): `HEARTH_CLUSTER_TOGGLES` (10),
 //! `HEARTH_CLUSTER_PAUSE_SECS` (20), `HEARTH_CLUSTER_BINDS` (200), `HEARTH_CLUSTER_MESSAGES` (5000),
@@ -38,7 +37,6 @@ mod haproxy;
 mod kill;
 mod lockout;
 mod lost_commits;
-mod matrix;
 mod monitoring;
 mod net;
 mod network_fleet;

@@ -81,10 +81,6 @@ impl Net {
         address(self.number, peer)
     }
 
-    pub(crate) fn database(&mut self) -> &mut Server {
-        &mut self.database
-    }
-
     /// Returns the network settings for additional database servers. Port 5432 is already in use.
     pub(crate) fn database_network(&self) -> Network {
         database_network(self.number, &self.database_namespace)

@@ -23,14 +23,13 @@ const ROUND_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Measurements from one run of a fault.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Timings {
+struct Timings {
     /// Time from injecting the fault to the first unavailable presence from a lost contact.
-    pub(crate) first_unavailable: Option<Duration>,
-    /// Time until a login succeeds on a surviving node. Measured from injection, or from healing if the fault prevents
-    /// logins.
-    pub(crate) login: Duration,
+    first_unavailable: Option<Duration>,
+    /// Time from injecting the fault until a login succeeds on a surviving node.
+    login: Duration,
     /// Time from healing the fault until all nodes have rejoined.
-    pub(crate) healed: Duration,
+    healed: Duration,
 }
 
 /// A fleet on a private network with one user per node. All users are mutual contacts.
@@ -69,12 +68,9 @@ impl NetworkFleet {
     }
 
     /// Injects a fault, heals it and waits for full recovery.
-    pub(crate) async fn run_fault(&mut self, fault: Fault) -> Result<Timings> {
+    pub(crate) async fn run_fault(&mut self, fault: Fault) -> Result<()> {
         let times = match fault {
-            Fault::DatabaseOutage(duration) | Fault::DatabasePartition(_, duration) | Fault::Flap(duration) => {
-                self.run_without_losses(fault, duration).await
-            }
-            Fault::KillAll => self.run_with_total_loss(fault).await,
+            Fault::Flap(duration) => self.run_without_losses(fault, duration).await,
             _ => self.run_with_losses(fault).await,
         };
         let times = times.with_context(|| format!("{fault:?}, {} nodes", self.fleet.size()))?;
@@ -88,7 +84,7 @@ impl NetworkFleet {
             times.login,
             times.healed
         );
-        Ok(times)
+        Ok(())
     }
 
     async fn run_with_losses(&mut self, fault: Fault) -> Result<Timings> {
@@ -112,9 +108,6 @@ impl NetworkFleet {
         let first_unavailable = time_to_first_unavailable(&mut survivors, &lost_jids, start_time).await?;
         self.fleet.wait_members(size - victims.len(), TIMEOUT).await?;
         all_exchange_messages(&mut survivors).await?;
-        if let Fault::Pause(_, duration) = fault {
-            talk_until(&mut survivors, start_time + duration).await?;
-        }
         expect_only_lost(&mut survivors, &marks, &lost_jids, &all_jids).await?;
 
         let ended = Instant::now();
@@ -132,61 +125,21 @@ impl NetworkFleet {
         })
     }
 
-    /// Runs a fault that all sessions must survive. If the fault prevents logins, the test login happens after healing.
+    /// Runs a fault that all sessions must survive. A node may still be expelled, and then rejoins with its sessions.
     async fn run_without_losses(&mut self, fault: Fault, duration: Duration) -> Result<Timings> {
-        let all_jids = self.jids();
-        let marks: Vec<_> = self.users.iter_mut().map(TestUser::mark).collect();
         let members = Members::from_fleet(&self.fleet)?;
-        let (server, login_after_fault) = match fault {
-            Fault::DatabasePartition(role, _) => (members.victim_and_other(role).0, true),
-            Fault::DatabaseOutage(_) => (members.leader, true),
-            _ => (members.follower, false),
-        };
         let end = Instant::now() + duration;
         fault.inject(&mut self.fleet, members).await?;
-        let login_during_fault = async {
-            match login_after_fault {
-                true => Ok(None),
-                false => self.fleet.go_online_with_retries(server, LATE).await.map(Some),
-            }
-        };
+        let login_during_fault = self.fleet.go_online_with_retries(members.follower, LATE);
         let fault_running = fault.run_until(&self.fleet, members, end);
-        let (logged_in, (), ()) =
+        let ((late_user, login), (), ()) =
             tokio::try_join!(login_during_fault, fault_running, talk_until(&mut self.users, end))?;
 
         fault.heal(&mut self.fleet, &[], members)?;
         let ended = Instant::now();
-        let (late_user, login) = match logged_in {
-            Some(logged_in) => logged_in,
-            None => self.fleet.go_online_with_retries(server, LATE).await?,
-        };
         self.fleet.wait_members(self.fleet.size(), HEAL_TIMEOUT).await?;
         let healed = ended.elapsed();
         late_user.log_out().await?;
-        // A flapping link may get a node expelled, after which it rejoins with its sessions.
-        if !matches!(fault, Fault::Flap(_)) {
-            expect_only_lost(&mut self.users, &marks, &[], &all_jids).await?;
-        }
-        Ok(Timings {
-            first_unavailable: None,
-            login,
-            healed,
-        })
-    }
-
-    /// Runs a fault that terminates all sessions.
-    async fn run_with_total_loss(&mut self, fault: Fault) -> Result<Timings> {
-        let members = Members::from_fleet(&self.fleet)?;
-        let victims = fault.inject(&mut self.fleet, members).await?;
-        self.users.clear();
-        let ended = Instant::now();
-        fault.heal(&mut self.fleet, &victims, members)?;
-        let (late_user, _) = self.fleet.go_online_with_retries(members.follower, LATE).await?;
-        let login = ended.elapsed();
-        self.fleet.wait_members(victims.len(), HEAL_TIMEOUT).await?;
-        let healed = ended.elapsed();
-        late_user.log_out().await?;
-        self.reconnect_all().await?;
         Ok(Timings {
             first_unavailable: None,
             login,

@@ -8,10 +8,11 @@ use tests::support::process::DOMAIN;
 
 use crate::{
     TIMEOUT,
+    faults::Fault,
     fleet::Fleet,
     from_env,
     net::Peer::Server,
-    network_fleet::{LATE, NAMES},
+    network_fleet::{LATE, NAMES, NetworkFleet},
     user::{TestUser, all_exchange_messages, all_see_available},
 };
 
@@ -91,4 +92,11 @@ async fn one_of_two_disconnected_followers_is_expelled() -> Result<()> {
         TestUser::log_out(user).await?;
     }
     fleet.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn only_users_of_expelled_follower_go_unavailable() -> Result<()> {
+    let mut network_fleet = NetworkFleet::start(3).await?;
+    network_fleet.run_fault(Fault::Triangle).await?;
+    network_fleet.fleet.finish()
 }

@@ -1,7 +1,6 @@
 //! Fleets on a private network, where each node runs on its own simulated machine.
 
 use anyhow::{Context as _, Result};
-use testkit::databases;
 use tokio::task::block_in_place;
 
 use super::{Fleet, Node, home};
@@ -77,11 +76,5 @@ impl Fleet {
 
     pub(crate) fn net(&self) -> Result<&Net> {
         self.net.as_ref().context("fleet has no private network")
-    }
-
-    /// Returns the database server on the private network.
-    pub(crate) fn database(&mut self) -> Result<&mut databases::Server> {
-        let net = self.net.as_mut();
-        Ok(net.context("fleet does not own its database server")?.database())
     }
 }
