@@ -55,6 +55,9 @@ pub enum StorageError {
     Nul,
     /// The message log's write queue is full. The sender gets `resource-constraint` and can retry later.
     Full,
+    /// The row's writer has lost its cluster membership. An earlier attempt may have stored the row, so a retry needs
+    /// a duplicate lookup.
+    Fenced,
     /// The storage has been closed.
     Closed,
     /// Any other database error, which indicates a bug in Hearth.
@@ -76,6 +79,7 @@ impl Translatable for StorageError {
             Self::TooLarge { what, limit } => text!("{what} exceeds the limit of {limit}"),
             Self::Nul => text!("a string to be stored or looked up contains U+0000"),
             Self::Full => text!("too many messages are waiting for the database"),
+            Self::Fenced => text!("the storage has fenced this node"),
             Self::Closed => text!("the storage is closed"),
             Self::Database(cause) => text!("database error: {why}", why = reason(cause)),
         }

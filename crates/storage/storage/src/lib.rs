@@ -175,7 +175,8 @@ pub use journal::{Invalidation, Journal, JournalCursor};
 pub use list_quota::ListQuota;
 pub use log::{
     AppendFuture, ArchiveEnds, ArchiveFilter, Conversation, LOG_PAGE_BYTES, Log, LogDirection, LogOwner, LogPage,
-    LogUsage, PageEnd, QueueUsage, SearchTerms, StoredMessage, TextExtractor,
+    LogUsage, PageEnd, Provenance, QueueUsage, RESEND_WINDOW, SearchTerms, StoredMessage, TextExtractor,
+    WriteConditions,
 };
 pub use log_id::{LogClock, LogId, ParseLogIdError};
 pub use login_timeout::with_login_timeout;

@@ -119,6 +119,7 @@ pub(crate) const TABLES: &[Table] = tables![
     "cluster_outages": Volatile,
     "server_ids": Volatile,
     "database_epoch": Volatile,
+    "log_writers": Volatile,
     "node_history": Volatile,
     "trace_blocks": Volatile,
     "trace_notes": Volatile,

@@ -51,6 +51,7 @@ mod invitations;
 mod journal;
 mod locks;
 mod log;
+mod log_conditions;
 mod logins;
 mod lookalikes;
 mod lost_commits;

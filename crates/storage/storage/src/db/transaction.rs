@@ -28,6 +28,14 @@ pub(crate) enum Reader<'a> {
 }
 
 impl Reader<'_> {
+    /// Reads all rows.
+    pub(crate) async fn rows(&mut self, sql: Sql, args: &[Value<'_>]) -> Result<Vec<Row>, StorageError> {
+        match self {
+            Self::Pool(db) => db.rows(sql, args).await,
+            Self::Transaction(tx) => tx.rows(sql, args).await,
+        }
+    }
+
     /// Reads the first row, if any.
     pub(crate) async fn row(&mut self, sql: &'static str, args: &[Value<'_>]) -> Result<Option<Row>, StorageError> {
         match self {

@@ -50,7 +50,7 @@ struct Subscribers {
 /// An encoded event that has not been written yet.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NewEvent {
-    id: LogId,
+    pub(crate) id: LogId,
     /// The serialized [`EventRecord`].
     pub(crate) bytes: Vec<u8>,
 }

@@ -5,7 +5,7 @@ use std::collections::{HashMap, hash_map::Entry};
 use bytes::Bytes;
 
 use super::batch::DeferredUpdates;
-use super::executor::BatchExecutor;
+use super::executor::{BatchExecutor, Writes};
 use super::{Log, StoredMessage};
 use crate::db::{ROWS_PER_STATEMENT, Value, args, padded_params, repeat_rows};
 use crate::{LogId, StorageError};
@@ -54,7 +54,12 @@ impl Log {
         // The search indexes cover account and room archives (owner kinds 0 and 1), and must catch up from here.
         let first_searchable = new_rows.iter().find(|row| row.is_archived && row.owner.columns().0 < 2);
         let written = BatchExecutor::for_import(self.db.clone(), first_searchable.map(|row| row.id))
-            .write(&new_rows, &[], &DeferredUpdates::default())
+            .write(Writes {
+                messages: &new_rows,
+                conditions: &[],
+                events: &[],
+                updates: &DeferredUpdates::default(),
+            })
             .await;
         // The new rows may lie before the point that the retention sweep has reached, so restart it. Do so even after
         // an error, since the commit may have succeeded.

@@ -5,29 +5,55 @@ use std::collections::{BTreeMap, HashSet};
 use jiff::Timestamp;
 use tokio::sync::oneshot;
 
-use super::{LogOwner, StoredMessage};
+use super::fence::{Fences, RowWriter};
+use super::{LogOwner, Provenance, StoredMessage};
 use crate::{AccountId, LogId, NewEvent, StorageError};
 
 /// Callback invoked with the result of writing a row.
 pub(super) type CommitCallback = Box<dyn FnOnce(Result<(), StorageError>) + Send>;
 
+/// The conditions of a queued row, and the events that are written only together with it.
+pub(super) struct Conditional {
+    pub(super) provenance: Provenance,
+    pub(super) writer: Option<RowWriter>,
+    pub(super) unless_duplicate: bool,
+    pub(super) events: Vec<NewEvent>,
+}
+
 /// Rows to insert, each with its completion callback.
 #[derive(Default)]
 pub(super) struct PendingAppends {
     rows: Vec<StoredMessage>,
+    /// One entry per row.
+    conditions: Vec<Option<Conditional>>,
     /// One entry per row: its callback, and the number of events that had been queued up to and including the row's
     /// own. If the batch is split, those events must not commit later than the row.
     callbacks: Vec<(CommitCallback, usize)>,
 }
 
 impl PendingAppends {
-    pub(super) fn push(&mut self, row: StoredMessage, callback: (CommitCallback, usize)) {
+    pub(super) fn push(
+        &mut self,
+        row: StoredMessage,
+        conditional: Option<Conditional>,
+        callback: (CommitCallback, usize),
+    ) {
         self.rows.push(row);
+        self.conditions.push(conditional);
         self.callbacks.push(callback);
     }
 
     pub(super) fn rows(&self) -> &[StoredMessage] {
         &self.rows
+    }
+
+    pub(super) fn conditions(&self) -> &[Option<Conditional>] {
+        &self.conditions
+    }
+
+    /// Removes and returns the rows that are conditional on a writer.
+    pub(super) fn take_fenced(&mut self) -> Self {
+        self.extract(|_, conditional| conditional.is_some_and(|conditional| conditional.writer.is_some()))
     }
 
     /// Returns how many of the batch's events must be committed no later than the last row.
@@ -41,22 +67,41 @@ impl PendingAppends {
 
     /// Returns the rows' total size, as counted against the queue's byte limit.
     pub(super) fn bytes(&self) -> usize {
-        self.rows.iter().map(StoredMessage::bytes).sum()
+        let events = self
+            .conditions
+            .iter()
+            .flatten()
+            .map(|conditional| event_bytes(&conditional.events));
+        self.rows.iter().map(StoredMessage::bytes).chain(events).sum()
     }
 
     /// Removes and returns the first `count` rows.
     pub(super) fn split_to(&mut self, count: usize) -> Self {
         let rows = self.rows.split_off(count);
         let callbacks = self.callbacks.split_off(count);
-        std::mem::replace(self, Self { rows, callbacks })
+        let conditions = self.conditions.split_off(count);
+        std::mem::replace(
+            self,
+            Self {
+                rows,
+                conditions,
+                callbacks,
+            },
+        )
     }
 
     /// Removes and returns the rows that match the predicate.
-    fn extract(&mut self, predicate: impl Fn(&StoredMessage) -> bool) -> Self {
+    fn extract(&mut self, predicate: impl Fn(&StoredMessage, Option<&Conditional>) -> bool) -> Self {
         let mut matching = Self::default();
         let mut others = Self::default();
-        for (row, callback) in self.rows.drain(..).zip(self.callbacks.drain(..)) {
-            if predicate(&row) { &mut matching } else { &mut others }.push(row, callback);
+        let rows = self.rows.drain(..).zip(self.conditions.drain(..));
+        for ((row, conditional), callback) in rows.zip(self.callbacks.drain(..)) {
+            let target = if predicate(&row, conditional.as_ref()) {
+                &mut matching
+            } else {
+                &mut others
+            };
+            target.push(row, conditional, callback);
         }
         *self = others;
         matching
@@ -177,6 +222,7 @@ const UPDATES_PER_COMMIT: usize = 500;
 /// Rows, events, updates and flush requests accumulated since the last commit.
 #[derive(Default)]
 pub(super) struct Batch {
+    pub(super) fences: Fences,
     pub(super) appends: PendingAppends,
     pub(super) pending_events: PendingEvents,
     pub(super) updates: DeferredUpdates,
@@ -190,7 +236,7 @@ impl Batch {
 
     /// Returns whether there is nothing to write, although flush requests may be pending.
     pub(super) fn has_only_flushes(&self) -> bool {
-        !self.has_rows_or_events() && self.updates.is_empty()
+        !self.has_rows_or_events() && self.updates.is_empty() && self.fences.is_empty()
     }
 
     pub(super) fn has_rows_or_events(&self) -> bool {
@@ -205,6 +251,7 @@ impl Batch {
     /// Returns whether the next commit must include the pending updates.
     pub(super) fn must_write_updates(&self) -> bool {
         !self.flushes.is_empty()
+            || !self.fences.is_empty()
             || !self.updates.deleted_accounts.is_empty()
             || self.updates.acks.len() >= UPDATES_PER_COMMIT
             || self.updates.last_seen.len() >= UPDATES_PER_COMMIT
@@ -247,7 +294,10 @@ impl Batch {
         if self.appends.rows.iter().all(StoredMessage::needs_storage) {
             return PendingAppends::default();
         }
-        self.appends.extract(|row| !row.needs_storage())
+        // A row with conditional events stays in the batch, which writes only its events.
+        self.appends.extract(|row, conditional| {
+            !row.needs_storage() && conditional.is_none_or(|conditional| conditional.events.is_empty())
+        })
     }
 
     fn mark_delivered(&mut self) {
@@ -283,6 +333,7 @@ mod tests {
             let sender = sender.clone();
             batch.appends.push(
                 row(7, id),
+                None,
                 (Box::new(move |result| sender.send((id, result.is_ok())).unwrap()), 0),
             );
         }
@@ -304,7 +355,7 @@ mod tests {
             is_archived: true,
             ..row(7, 1)
         };
-        batch.appends.push(archived.clone(), (Box::new(|_| {}), 0));
+        batch.appends.push(archived.clone(), None, (Box::new(|_| {}), 0));
         batch.updates.acks = keys(&[(7, 1)]);
 
         assert!(batch.take_skippable().is_empty());

@@ -10,6 +10,7 @@
 //! - Writing: `queue` buffers rows and schedules commits, and `writer` commits each `batch`. The SQL is in
 //!   `executor`, which uses `multi_row` for SQLite and MySQL and `postgres` for PostgreSQL. Imports use `backfill`
 //!   instead.
+//! - Conditional writes: `provenance` detects duplicates, and `fence` rejects the rows of former cluster members.
 //! - Reading: `read` serves offline messages and `archive` serves MAM queries, with byte-limited pagination from
 //!   `page`. `full_text` provides search, and `sender_ids` finds messages by sender-assigned ID.
 //! - Cleanup: `expiry` deletes expired messages, `retention` and `sweep` enforce archive retention, and
@@ -20,10 +21,12 @@ mod backfill;
 mod batch;
 mod executor;
 mod expiry;
+mod fence;
 mod full_text;
 mod multi_row;
 mod page;
 mod postgres;
+mod provenance;
 mod queue;
 mod read;
 mod retention;
@@ -52,6 +55,7 @@ pub(crate) use archive::end_columns;
 pub use archive::{ArchiveEnds, ArchiveFilter, PageEnd};
 pub use full_text::{SearchTerms, TextExtractor};
 pub use page::{LOG_PAGE_BYTES, LogPage};
+pub use provenance::{Provenance, RESEND_WINDOW};
 pub use queue::QueueUsage;
 pub(crate) use queue::{QUEUE_BYTES, QUEUE_LIMIT};
 pub use row::{LogDirection, LogOwner, StoredMessage};
@@ -64,6 +68,18 @@ pub struct LogUsage {
     pub rows: u64,
     /// Total stanza size in bytes.
     pub bytes: u64,
+}
+
+/// Conditions for [`Log::append_conditional`].
+#[derive(Debug, Clone, Copy)]
+pub struct WriteConditions {
+    /// Stored with the row.
+    pub provenance: Provenance,
+    /// The value of [`Log::writer`] when the caller last knew that it owned the archive. The write fails with
+    /// [`StorageError::Fenced`] if that incarnation has been fenced.
+    pub writer: Option<u64>,
+    /// Whether to skip the write if the owner already has a duplicate. It then succeeds once that one is durable.
+    pub unless_duplicate: bool,
 }
 
 /// Storage handle for the message log. Clones share the same writer.
@@ -164,10 +180,23 @@ impl Log {
         events: Vec<NewEvent>,
         on_commit: impl FnOnce(Result<(), StorageError>) + Send + 'static,
     ) -> Result<(), StorageError> {
-        if row.peer.contains('\0') || row.peer_resource.contains('\0') {
-            return Err(StorageError::Nul);
-        }
-        self.handle.queue.append(row, events, Box::new(on_commit))
+        self.handle.queue.append(row, events, None, Box::new(on_commit))
+    }
+
+    /// Like [`Log::append_with_callback`], but writes the row and its events atomically, and only if `conditions` hold.
+    ///
+    /// # Errors
+    /// See [`Log::append_with_callback`]. [`StorageError::Fenced`] is only ever reported to `on_commit`.
+    pub fn append_conditional(
+        &self,
+        row: StoredMessage,
+        events: Vec<NewEvent>,
+        conditions: WriteConditions,
+        on_commit: impl FnOnce(Result<(), StorageError>) + Send + 'static,
+    ) -> Result<(), StorageError> {
+        self.handle
+            .queue
+            .append(row, events, Some(conditions), Box::new(on_commit))
     }
 
     /// Like [`Log::append_with_callback`], but writes only the event, for a message that is not stored.
@@ -217,6 +246,29 @@ impl Log {
     /// See [`Log::flush`].
     pub async fn flush_messages(&self) -> Result<(), StorageError> {
         self.handle.queue.flush_messages().await
+    }
+
+    /// Like [`Log::flush_messages`], but succeeds immediately if neither rows of `owner` nor fences are pending.
+    ///
+    /// # Errors
+    /// See [`Log::flush`].
+    pub async fn flush_owner(&self, owner: LogOwner) -> Result<(), StorageError> {
+        if self.has_queued(owner) || self.handle.queue.has_pending_fences() {
+            self.flush_messages().await?;
+        }
+        Ok(())
+    }
+
+    /// Returns whether any of the owner's rows are queued or being written.
+    #[must_use]
+    pub fn has_queued(&self, owner: LogOwner) -> bool {
+        self.handle.queue.has_queued(owner)
+    }
+
+    /// Returns whether the last write attempt failed, or the current one has taken over two seconds.
+    #[must_use]
+    pub fn is_stalled(&self) -> bool {
+        self.handle.queue.is_stalled()
     }
 
     /// Skips the batching delay before the next commit. Intended for callers that cannot queue more rows until it

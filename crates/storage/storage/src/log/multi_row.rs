@@ -4,10 +4,13 @@
 //! We generate each statement for several row counts and split a batch to fit: 23 rows are written as 16 + 7.
 
 use std::fmt::Write as _;
+use std::ops::Range;
 use std::sync::Arc;
 
 use sqlx::AssertSqlSafe;
 
+use super::executor::Inserts;
+use super::fence::Incarnation;
 use super::{LogOwner, StoredMessage};
 use crate::db::{Connection, Db, Value, args};
 use crate::{LogId, StorageError};
@@ -19,6 +22,8 @@ const ROW_COUNTS: [usize; 20] = [256, 128, 64, 32, 16, 15, 14, 13, 12, 11, 10, 9
 /// Insert and ack statements for every row count in `ROW_COUNTS`.
 pub(super) struct MultiRowStatements {
     inserts: SqlByRowCount,
+    /// Inserts that are conditional on a writer. SQLite only.
+    fenced_inserts: SqlByRowCount,
     /// Statements that delete acknowledged, unarchived rows.
     deletes: SqlByRowCount,
     /// Statements that mark acknowledged, archived rows as delivered.
@@ -29,8 +34,9 @@ pub(super) struct MultiRowStatements {
 type SqlByRowCount = Vec<(usize, Arc<str>)>;
 
 /// Returns the parameters of an `INSERT`.
-fn row_params(rows: &[StoredMessage]) -> Vec<Value<'_>> {
-    let params = rows.iter().flat_map(|row| {
+fn row_params<'a>(inserts: &'a Inserts<'_>, range: Range<usize>) -> Vec<Value<'a>> {
+    let params = range.flat_map(move |index| {
+        let row = &inserts.rows[index];
         let (owner_kind, owner_id) = row.owner.columns();
         *args![
             row.id,
@@ -43,9 +49,10 @@ fn row_params(rows: &[StoredMessage]) -> Vec<Value<'_>> {
             row.is_archived,
             row.is_delivered,
             row.expires_at,
+            inserts.provenance_column(index),
         ]
     });
-    params.collect()
+    params.chain(inserts.writer.iter().flat_map(Incarnation::key)).collect()
 }
 
 /// Returns the parameters of a statement that selects rows by key.
@@ -60,12 +67,16 @@ fn key_params(keys: &[(LogOwner, LogId)]) -> Vec<Value<'static>> {
 impl MultiRowStatements {
     pub(super) fn new() -> Self {
         const INSERT: &str = "INSERT INTO message_log (id, owner_kind, owner_id, peer, peer_resource, direction, stanza, \
-                              archived, delivered, expires_at) VALUES ";
+                              archived, delivered, expires_at, provenance)";
+        const ROW: &str = "(?,?,?,?,?,?,?,?,?,?,?)";
+        const UNLESS_FENCED: &str =
+            ") WHERE EXISTS (SELECT 1 FROM log_writers WHERE node_id = ? AND group_id = ? AND fenced_at IS NULL)";
         const KEY: &str = "(id=? AND owner_kind=? AND owner_id=?)";
         // Each `OR` branch is a primary key lookup, whereas a list of tuples would cause a full table scan.
         let by_keys = |prefix| build_statements(prefix, KEY, " OR ", ")");
         Self {
-            inserts: build_statements(INSERT, "(?,?,?,?,?,?,?,?,?,?)", ",", ""),
+            inserts: build_statements(&format!("{INSERT} VALUES "), ROW, ",", ""),
+            fenced_inserts: build_statements(&format!("{INSERT} SELECT * FROM (VALUES "), ROW, ",", UNLESS_FENCED),
             deletes: by_keys("DELETE FROM message_log WHERE archived = 0 AND ("),
             mark_delivered: by_keys("UPDATE message_log SET delivered = 1 WHERE archived = 1 AND delivered = 0 AND ("),
         }
@@ -76,11 +87,21 @@ impl MultiRowStatements {
         &self,
         db: &Db,
         connection: &mut Connection,
-        rows: &[StoredMessage],
+        inserts: &Inserts<'_>,
         acks: &[(LogOwner, LogId)],
     ) -> Result<(), StorageError> {
-        for (sql, chunk) in split_by_size(&self.inserts, rows) {
-            db.with_timeout(connection.execute(sql, &row_params(chunk))).await?;
+        let statements = if inserts.writer.is_some() {
+            &self.fenced_inserts
+        } else {
+            &self.inserts
+        };
+        let rows: &[StoredMessage] = &inserts.rows;
+        let mut start = 0;
+        for (sql, chunk) in split_by_size(statements, rows) {
+            let params = row_params(inserts, start..start + chunk.len());
+            let count = db.with_timeout(connection.execute(sql, &params)).await?;
+            inserts.check_inserted(count)?;
+            start += chunk.len();
         }
         let chunks = split_by_size(&self.deletes, acks).zip(split_by_size(&self.mark_delivered, acks));
         for ((delete, chunk), (update, _)) in chunks {

@@ -4,15 +4,19 @@
 use jiff::Timestamp;
 use sqlx::{PgConnection, Postgres};
 
+use super::executor::Inserts;
 use super::{LogOwner, StoredMessage};
 use crate::db::Db;
 use crate::{LogId, StorageError};
 
+/// Inserts rows, unless `$12` and `$13` name a writer that may not write (see `fence`).
 macro_rules! insert_sql {
     () => {
         "INSERT INTO message_log (id, owner_kind, owner_id, peer, peer_resource, direction, stanza, archived, delivered, \
-         expires_at) SELECT * FROM UNNEST($1::bigint[], $2::bigint[], $3::bigint[], $4::text[], $5::text[], $6::bigint[], \
-         $7::bytea[], $8::bigint[], $9::bigint[], $10::bigint[])"
+         expires_at, provenance) SELECT * FROM UNNEST($1::bigint[], $2::bigint[], $3::bigint[], $4::text[], $5::text[], \
+         $6::bigint[], $7::bytea[], $8::bigint[], $9::bigint[], $10::bigint[], $11::bytea[]) \
+         WHERE $12::bigint IS NULL OR EXISTS \
+         (SELECT 1 FROM log_writers WHERE node_id = $12 AND group_id = $13 AND fenced_at IS NULL FOR SHARE)"
     };
 }
 
@@ -55,36 +59,37 @@ const ACKNOWLEDGE: &str = concat!(mark_delivered_sql!("$1", "$2", "$3"), " ", de
 /// Combines acks and inserts. The two sets are disjoint, because `Batch::take_skippable` handles rows that are acked
 /// before being written.
 const INSERT_AND_ACKNOWLEDGE: &str = concat!(
-    mark_delivered_sql!("$11", "$12", "$13"),
+    mark_delivered_sql!("$14", "$15", "$16"),
     ", deleted AS (",
-    delete_acked_sql!("$11"),
+    delete_acked_sql!("$14"),
     ") ",
     insert_sql!()
 );
 
 type Query = sqlx::query::Query<'static, Postgres, sqlx::postgres::PgArguments>;
 
-/// Inserts `rows` and applies the acks in one statement. `has_pooler` disables statement caching, which does not work
+/// Inserts rows and applies the acks in one statement. `has_pooler` disables statement caching, which does not work
 /// behind a connection pooler.
 pub(super) async fn write_batch(
     db: &Db,
     connection: &mut PgConnection,
     has_pooler: bool,
-    rows: &[StoredMessage],
+    inserts: &Inserts<'_>,
     acks: &[(LogOwner, LogId)],
 ) -> Result<(), StorageError> {
-    let query = match (rows, acks) {
+    let query = match (&*inserts.rows, acks) {
         ([], []) => return Ok(()),
-        (rows, []) => bind_rows(sqlx::query(INSERT), rows),
+        (_, []) => bind_rows(sqlx::query(INSERT), inserts),
         ([], keys) => bind_keys(sqlx::query(ACKNOWLEDGE), keys),
-        (rows, keys) => bind_keys(bind_rows(sqlx::query(INSERT_AND_ACKNOWLEDGE), rows), keys),
+        (_, keys) => bind_keys(bind_rows(sqlx::query(INSERT_AND_ACKNOWLEDGE), inserts), keys),
     };
     db.with_timeout(query.persistent(!has_pooler).execute(connection))
         .await
-        .map(|_| ())
+        .and_then(|result| inserts.check_inserted(result.rows_affected()))
 }
 
-fn bind_rows(query: Query, rows: &[StoredMessage]) -> Query {
+fn bind_rows(query: Query, inserts: &Inserts<'_>) -> Query {
+    let rows = &*inserts.rows;
     let int_array = |field: fn(&StoredMessage) -> i64| rows.iter().map(field).collect::<Vec<_>>();
     query
         .bind(int_array(|row| row.id.raw()))
@@ -101,6 +106,13 @@ fn bind_rows(query: Query, rows: &[StoredMessage]) -> Query {
                 .map(|row| row.expires_at.map(Timestamp::as_microsecond))
                 .collect::<Vec<_>>(),
         )
+        .bind(
+            (0..rows.len())
+                .map(|index| inserts.provenance_column(index))
+                .collect::<Vec<_>>(),
+        )
+        .bind(inserts.writer.map(|writer| writer.node.cast_signed()))
+        .bind(inserts.writer.map(|writer| writer.group.to_vec()))
 }
 
 fn bind_keys(query: Query, keys: &[(LogOwner, LogId)]) -> Query {

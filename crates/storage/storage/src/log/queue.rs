@@ -3,7 +3,9 @@
 //! The queue holds new message *rows*, *events* for integrations, and *updates*: acks, last-seen times and account
 //! purges. It is bounded by row count and size, paces group commits, and applies backpressure to senders as it fills.
 
+use std::collections::{BTreeMap, btree_map::Entry};
 use std::future::Future;
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use base::limits::{Bound, Limit, Unit};
@@ -11,8 +13,11 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::{Instant, timeout, timeout_at};
 
-use super::batch::{BYTES_PER_COMMIT, Batch, CommitCallback, DeferredUpdates, LastSeen, ROWS_PER_COMMIT, event_bytes};
-use super::{LogOwner, StoredMessage};
+use super::batch::{
+    BYTES_PER_COMMIT, Batch, CommitCallback, Conditional, DeferredUpdates, LastSeen, ROWS_PER_COMMIT, event_bytes,
+};
+use super::fence::{Fences, Membership};
+use super::{LogOwner, Provenance, StoredMessage, WriteConditions};
 use crate::{AccountId, LogId, NewEvent, StorageError};
 
 /// Minimum interval between commit starts, unless a batch fills up sooner. A commit costs far more than a row, and
@@ -56,6 +61,9 @@ const EVENT_RESERVE_DIVISOR: usize = 2;
 /// How long the writer can go without a successful write before it is considered stalled.
 const STALL_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// Duration of a write attempt beyond which callers should not wait for the writer.
+const SLOW_ATTEMPT: Duration = Duration::from_secs(2);
+
 /// Default queue capacity in bytes.
 pub(crate) const QUEUE_BYTES: usize = 32 << 20;
 
@@ -84,6 +92,13 @@ struct State {
     pending: Batch,
     /// Number of rows queued or being written.
     rows: usize,
+    /// Index of those rows.
+    queued: BTreeMap<(LogOwner, LogId), QueuedRow>,
+    membership: Membership,
+    /// Whether the batch being written contains fences.
+    is_fencing: bool,
+    /// Start of the write attempt in progress.
+    attempt_started_at: Option<Instant>,
     /// Total size of the rows and events queued or being written.
     bytes: usize,
     /// Whether the batch being written contains updates.
@@ -99,6 +114,13 @@ struct State {
     is_closed: bool,
     /// The most recent write error, set while the writer is retrying.
     write_error: Option<StorageError>,
+}
+
+#[derive(Default)]
+struct QueuedRow {
+    /// Appending is idempotent, so the same row can be queued several times.
+    copies: usize,
+    provenance: Option<Provenance>,
 }
 
 /// Current utilization of the message log's write queue.
@@ -118,7 +140,7 @@ pub struct QueueUsage {
 
 /// The writer's next action.
 enum NextAction {
-    Write(Batch),
+    Write(Box<Batch>),
     /// Commit at the given time.
     WaitUntil(Instant),
     /// Only updates are pending. Wait until the given deadline, in case a message arrives that can share their commit.
@@ -154,6 +176,39 @@ impl Queue {
         state.write_error.is_none() && state.last_write_at.is_some_and(|at| at.elapsed() < STALL_TIMEOUT)
     }
 
+    pub(super) fn is_stalled(&self) -> bool {
+        let state = self.state.lock();
+        state.write_error.is_some() || state.attempt_started_at.is_some_and(|at| at.elapsed() > SLOW_ATTEMPT)
+    }
+
+    pub(super) fn has_queued(&self, owner: LogOwner) -> bool {
+        self.state.lock().queued.range(keys_of(owner)).next().is_some()
+    }
+
+    pub(super) fn find_queued(&self, owner: LogOwner, message: &Provenance) -> Option<LogId> {
+        let state = self.state.lock();
+        let mut rows = state.queued.range(keys_of(owner));
+        rows.find_map(|((_, id), row)| message.duplicates(row.provenance.as_ref()?).then_some(*id))
+    }
+
+    pub(super) fn has_pending_fences(&self) -> bool {
+        self.state.lock().has_pending_fences()
+    }
+
+    pub(super) fn writer(&self) -> Option<u64> {
+        self.state.lock().membership.writer()
+    }
+
+    /// Atomically changes the membership and queues the resulting fences.
+    pub(super) fn change_membership(&self, change: impl FnOnce(&mut Membership, &mut Fences)) {
+        let mut guard = self.state.lock();
+        let state = &mut *guard;
+        change(&mut state.membership, &mut state.pending.fences);
+        if !state.pending.fences.is_empty() {
+            self.wake.notify_one();
+        }
+    }
+
     /// Returns the backpressure delay for a sender that has queued a message of this size.
     pub(super) fn backpressure_delay(&self, message_bytes: usize) -> Duration {
         let (rows, bytes) = {
@@ -176,8 +231,12 @@ impl Queue {
         &self,
         row: StoredMessage,
         events: Vec<NewEvent>,
+        conditions: Option<WriteConditions>,
         callback: CommitCallback,
     ) -> Result<(), StorageError> {
+        if row.peer.contains('\0') || row.peer_resource.contains('\0') {
+            return Err(StorageError::Nul);
+        }
         let bytes = row.bytes() + event_bytes(&events);
         let (is_first, is_full) = {
             let mut state = self.state.lock();
@@ -191,9 +250,22 @@ impl Queue {
             }
             state.rows += 1;
             state.bytes += bytes;
-            state.pending.pending_events.events.extend(events);
+            let queued = state.queued.entry(row.key()).or_default();
+            queued.copies += 1;
+            let conditional = if let Some(conditions) = conditions {
+                queued.provenance = Some(conditions.provenance);
+                Some(Conditional {
+                    provenance: conditions.provenance,
+                    writer: conditions.writer.map(|writer| state.membership.resolve(writer)),
+                    unless_duplicate: conditions.unless_duplicate,
+                    events,
+                })
+            } else {
+                state.pending.pending_events.events.extend(events);
+                None
+            };
             let events_end = state.pending.pending_events.events.len();
-            state.pending.appends.push(row, (callback, events_end));
+            state.pending.appends.push(row, conditional, (callback, events_end));
             (state.pending.appends.rows().len() == 1, self.is_batch_full(&state))
         };
         if is_first {
@@ -335,7 +407,7 @@ impl Queue {
     pub(super) async fn next_batch(&self) -> Option<Batch> {
         loop {
             match self.next_action() {
-                NextAction::Write(batch) => return Some(batch),
+                NextAction::Write(batch) => return Some(*batch),
                 NextAction::Stop => return None,
                 NextAction::Sleep => self.wake.notified().await,
                 NextAction::WaitForMessages(until) => _ = timeout_at(until, self.wake.notified()).await,
@@ -349,6 +421,7 @@ impl Queue {
         let now = Instant::now();
         let mut state = self.state.lock();
         state.is_writing_updates = false;
+        state.is_fencing = false;
         state.is_updating_messages = false;
         if state.pending.is_empty() {
             return if state.is_closed {
@@ -358,7 +431,7 @@ impl Queue {
             };
         }
         if state.pending.has_only_flushes() {
-            return NextAction::Write(std::mem::take(&mut state.pending));
+            return NextAction::Write(Box::new(std::mem::take(&mut state.pending)));
         }
 
         let updates_due_at = state.oldest_update_at.map_or(now, |queued_at| queued_at + UPDATE_DELAY);
@@ -383,14 +456,27 @@ impl Queue {
         state.next_commit_at = Some(now + if is_busy { BUSY_COMMIT_INTERVAL } else { COMMIT_INTERVAL });
         state.is_writing_updates = !batch.updates.is_empty();
         state.is_updating_messages = batch.updates.affects_messages();
-        NextAction::Write(batch)
+        state.is_fencing = !batch.fences.is_empty();
+        NextAction::Write(Box::new(batch))
     }
 
     /// Releases the capacity held by completed writes.
-    pub(super) fn release(&self, rows: usize, bytes: usize) {
+    pub(super) fn release(&self, rows: &[StoredMessage], bytes: usize) {
         let mut state = self.state.lock();
-        state.rows = state.rows.saturating_sub(rows);
+        for row in rows {
+            if let Entry::Occupied(mut queued) = state.queued.entry(row.key()) {
+                queued.get_mut().copies -= 1;
+                if queued.get().copies == 0 {
+                    queued.remove();
+                }
+            }
+        }
+        state.rows = state.rows.saturating_sub(rows.len());
         state.bytes = state.bytes.saturating_sub(bytes);
+    }
+
+    pub(super) fn start_attempt(&self) {
+        self.state.lock().attempt_started_at = Some(Instant::now());
     }
 
     /// Records the outcome of a write attempt (`None` on success). An error fails all pending flushes.
@@ -398,6 +484,7 @@ impl Queue {
         let failed_flushes = {
             let mut state = self.state.lock();
             state.write_error = write_error.cloned();
+            state.attempt_started_at = None;
             if write_error.is_some() {
                 std::mem::take(&mut state.pending.flushes)
             } else {
@@ -442,19 +529,31 @@ impl State {
             appends,
             pending_events: std::mem::take(&mut self.pending.pending_events),
             updates,
-            flushes: Vec::new(),
+            ..Batch::default()
         }
     }
 
-    /// Returns whether all events, rows and row updates have been written.
+    fn has_pending_fences(&self) -> bool {
+        self.is_fencing || !self.pending.fences.is_empty()
+    }
+
+    /// Returns whether all fences, events, rows and row updates have been written.
     fn are_messages_flushed(&self) -> bool {
-        self.rows == 0 && self.bytes == 0 && !self.is_updating_messages && !self.pending.updates.affects_messages()
+        self.rows == 0
+            && self.bytes == 0
+            && !self.has_pending_fences()
+            && !self.is_updating_messages
+            && !self.pending.updates.affects_messages()
     }
 
     /// Returns whether everything queued so far has been written.
     fn is_idle(&self) -> bool {
-        self.rows == 0 && self.bytes == 0 && !self.is_writing_updates && self.pending.is_empty()
+        self.rows == 0 && self.bytes == 0 && !self.is_fencing && !self.is_writing_updates && self.pending.is_empty()
     }
+}
+
+fn keys_of(owner: LogOwner) -> RangeInclusive<(LogOwner, LogId)> {
+    (owner, LogId::MIN)..=(owner, LogId::from_raw(i64::MAX))
 }
 
 /// Returns a factor that rises linearly from 0 at half of `bound` to 1 at `bound`.
@@ -475,7 +574,7 @@ mod tests {
 
     fn append(queue: &Queue, rows: usize) {
         for _ in 0..rows {
-            queue.append(row(1), Vec::new(), Box::new(|_| {})).unwrap();
+            queue.append(row(1), Vec::new(), None, Box::new(|_| {})).unwrap();
         }
     }
 
@@ -486,13 +585,13 @@ mod tests {
             let queue = Queue::new(rows_max, bytes_max);
             let mut pauses = Vec::new();
             for _ in 0..100 {
-                queue.append(row(100), Vec::new(), Box::new(|_| {})).unwrap();
+                queue.append(row(100), Vec::new(), None, Box::new(|_| {})).unwrap();
                 pauses.push(queue.backpressure_delay(100));
             }
             assert!(pauses[..50].iter().all(Duration::is_zero), "{pauses:?}");
             assert!(pauses[50..].is_sorted_by(|one, next| one < next), "{pauses:?}");
             assert_eq!(pauses[99], MAX_BACKPRESSURE_DELAY);
-            assert!(queue.append(row(100), Vec::new(), Box::new(|_| {})).is_err());
+            assert!(queue.append(row(100), Vec::new(), None, Box::new(|_| {})).is_err());
         }
     }
 
@@ -500,7 +599,7 @@ mod tests {
     fn long_messages_are_throttled_before_queue_is_half_full() {
         const LONG: usize = 256 * 1024;
         let queue = Queue::new(50_000, 32 << 20);
-        let add = |bytes| queue.append(row(bytes), Vec::new(), Box::new(|_| {})).unwrap();
+        let add = |bytes| queue.append(row(bytes), Vec::new(), None, Box::new(|_| {})).unwrap();
         add(1_000_000);
         assert!(queue.backpressure_delay(LONG).is_zero());
         add(2 << 20);
@@ -513,7 +612,7 @@ mod tests {
     #[test]
     fn pause_is_bounded_for_single_row_queue() {
         let queue = Queue::new(1, 1000);
-        queue.append(row(1), Vec::new(), Box::new(|_| {})).unwrap();
+        queue.append(row(1), Vec::new(), None, Box::new(|_| {})).unwrap();
         assert!(queue.backpressure_delay(1) <= MAX_BACKPRESSURE_DELAY);
     }
 
@@ -523,7 +622,7 @@ mod tests {
         let next = async || {
             let started = Instant::now();
             let rows = queue.next_batch().await.unwrap().appends.rows().len();
-            queue.release(rows, 0);
+            queue.release(&vec![row(1); rows], 0);
             (rows, started.elapsed())
         };
         append(&queue, 1);

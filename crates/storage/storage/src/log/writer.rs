@@ -5,9 +5,9 @@ use std::time::{Duration, Instant};
 
 use tracing::{error, warn};
 
-use super::StoredMessage;
 use super::batch::{BYTES_PER_COMMIT, Batch, PendingAppends, PendingEvents, ROWS_PER_COMMIT, event_bytes};
-use super::executor::BatchExecutor;
+use super::executor::{BatchExecutor, Writes};
+use super::fence::Fences;
 use super::queue::Queue;
 use crate::StorageError;
 use crate::db::Db;
@@ -25,7 +25,7 @@ pub(super) async fn run(db: Db, queue: Arc<Queue>) {
         queue,
     };
     while let Some(batch) = writer.queue.next_batch().await {
-        writer.write(batch).await;
+        writer.fence_and_write(batch).await;
     }
     // On SQLite, the connection is shared with all other writers and must stay open.
     if db.is_shared() {
@@ -39,6 +39,27 @@ struct Writer {
 }
 
 impl Writer {
+    /// Writes a batch after fencing other nodes, so that its duplicate lookups are conclusive, but before fencing this
+    /// node's former incarnations, whose last rows it may contain.
+    async fn fence_and_write(&mut self, mut batch: Batch) {
+        let mut own = Batch::default();
+        own.fences.peers.clone_from(&batch.fences.own);
+        if !batch.fences.is_empty() {
+            let result = self.write_with_retry(&mut batch).await;
+            if result.is_err() {
+                self.finish(batch, &result);
+                return;
+            }
+            batch.fences = Fences::default();
+        }
+
+        self.write(batch).await;
+        if !own.is_empty() {
+            // Fails only if the queue is closed.
+            let _ = self.write_with_retry(&mut own).await;
+        }
+    }
+
     /// Writes a batch in as many commits as it needs, and reports all results.
     async fn write(&mut self, mut batch: Batch) {
         // Unarchived rows that are already acked need not be written, but their senders must still wait for any events.
@@ -51,7 +72,7 @@ impl Writer {
         }
 
         let mut events_written = 0;
-        while let Some(count) = split_point(batch.appends.rows()) {
+        while let Some(count) = split_point(&batch.appends) {
             let appends = batch.appends.split_to(count);
             let event_count = appends.events_end() - std::mem::replace(&mut events_written, appends.events_end());
             let part = Batch {
@@ -97,7 +118,11 @@ impl Writer {
     /// Commits a batch, falling back to row-by-row writes if the database rejects it. Fails only if the database is
     /// unavailable and the queue is closed.
     async fn commit(&mut self, mut batch: Batch) -> Result<(), StorageError> {
-        let result = self.write_with_retry(&mut batch).await;
+        let mut result = self.write_with_retry(&mut batch).await;
+        if matches!(result, Err(StorageError::Fenced)) {
+            self.report(batch.appends.take_fenced(), &result);
+            result = self.write_with_retry(&mut batch).await;
+        }
         match result {
             Err(error) if !error.is_transient() => {
                 self.commit_individually(batch, &error).await;
@@ -142,15 +167,24 @@ impl Writer {
     }
 
     /// Writes a batch, retrying with exponential backoff while the database is unavailable and the queue is open.
+    /// If the batch has fences, writes only those.
     async fn write_with_retry(&mut self, batch: &mut Batch) -> Result<(), StorageError> {
         let mut delay = INITIAL_BACKOFF;
         let mut conflicts = 0;
         loop {
             let started = Instant::now();
-            let result = self
-                .executor
-                .write(batch.appends.rows(), &batch.pending_events.events, &batch.updates)
-                .await;
+            self.queue.start_attempt();
+            let result = if batch.fences.is_empty() {
+                let writes = Writes {
+                    messages: batch.appends.rows(),
+                    conditions: batch.appends.conditions(),
+                    events: &batch.pending_events.events,
+                    updates: &batch.updates,
+                };
+                self.executor.write(writes).await
+            } else {
+                self.executor.fence(&batch.fences).await
+            };
             let Err(error @ StorageError::Unavailable(_)) = &result else {
                 self.queue.record_attempt(None);
                 base::metrics::LOG_COMMIT_TIME.record(started.elapsed());
@@ -177,7 +211,7 @@ impl Writer {
     /// Releases a batch's queue capacity and reports the result to all waiting callers.
     fn finish(&self, batch: Batch, result: &Result<(), StorageError>) {
         let PendingEvents { events, callbacks } = batch.pending_events;
-        self.queue.release(0, event_bytes(&events));
+        self.queue.release(&[], event_bytes(&events));
         self.report(batch.appends, result);
         for callback in callbacks {
             callback(result.clone());
@@ -198,16 +232,22 @@ impl Writer {
         }
         let outcome = if result.is_ok() { "written" } else { "failed" };
         base::metrics::LOG_ROWS.with(outcome).add(appends.rows().len() as u64);
-        self.queue.release(appends.rows().len(), appends.bytes());
+        self.queue.release(appends.rows(), appends.bytes());
     }
 }
 
-/// Returns how many of `rows` fit in the first commit, or `None` if they all do.
-fn split_point(rows: &[StoredMessage]) -> Option<usize> {
+/// Returns how many rows fit in the first commit, or `None` if they all do. A commit has at most one writer.
+fn split_point(appends: &PendingAppends) -> Option<usize> {
     let mut bytes = 0;
-    let exceeds_limit = |(index, row): (usize, &StoredMessage)| {
+    let mut first_writer = None;
+    for (index, (row, conditional)) in appends.rows().iter().zip(appends.conditions()).enumerate() {
         bytes += row.bytes();
-        index > 0 && (index >= ROWS_PER_COMMIT || bytes > BYTES_PER_COMMIT)
-    };
-    rows.iter().enumerate().position(exceeds_limit)
+        let writer = conditional.as_ref().and_then(|conditional| conditional.writer);
+        first_writer = first_writer.or(writer);
+        let has_other_writer = writer.is_some() && writer != first_writer;
+        if index > 0 && (index >= ROWS_PER_COMMIT || bytes > BYTES_PER_COMMIT || has_other_writer) {
+            return Some(index);
+        }
+    }
+    None
 }

@@ -87,6 +87,7 @@ pub(super) const MIGRATIONS: &[Migration] = &[
     migration!(26, "grant parents", "0026_grant_parents.sql", needs HEARTH_0_1_0),
     migration!(27, "recovery", "0027_recovery.sql", needs HEARTH_0_1_0),
     migration!(28, "offline upgrade", "0028_offline_upgrade.sql", needs HEARTH_0_2_0),
+    migration!(29, "conditional writes", "0029_conditional_writes.sql", needs HEARTH_0_2_0),
 ];
 
 impl Migration {

@@ -1,0 +1,156 @@
+//! Conditional writes to the message log: deduplication and fencing.
+
+use storage::{
+    AccountId, ListedMember, Log, Provenance, StorageError, StoredMessage, Takeover, TakeoverReason, WriteConditions,
+};
+use tokio::sync::oneshot;
+
+use crate::Fixture;
+
+on_every_database!(
+    duplicates_are_stored_once,
+    fenced_member_cannot_write,
+    new_group_fences_only_earlier_groups,
+    rejoining_preserves_queued_rows,
+);
+
+type Outcome = oneshot::Receiver<Result<(), StorageError>>;
+
+fn append(log: &Log, row: StoredMessage, conditions: WriteConditions) -> Outcome {
+    let (sender, receiver) = oneshot::channel();
+    log.append_conditional(row, Vec::new(), conditions, move |result| drop(sender.send(result)))
+        .unwrap();
+    receiver
+}
+
+fn append_as(fx: &Fixture, log: &Log, account: AccountId, writer: u64) -> Outcome {
+    let row = fx.message(account, "hi");
+    let conditions = WriteConditions {
+        provenance: Provenance::new(row.id),
+        writer: Some(writer),
+        unless_duplicate: false,
+    };
+    append(log, row, conditions)
+}
+
+async fn assert_fenced(outcome: Outcome) {
+    let result = outcome.await.unwrap();
+    assert!(matches!(result, Err(StorageError::Fenced)), "{result:?}");
+}
+
+async fn start_group(fx: &Fixture, new_group: u128) {
+    let cluster = fx.storage.cluster();
+    let takeover = Takeover {
+        me: ListedMember { id: 1, server: 1 },
+        new_group,
+        lease_millis: 1000,
+        reason: TakeoverReason::Released,
+    };
+    let seen = cluster.read().await.unwrap();
+    let group = cluster.take_over(&seen, &takeover).await.unwrap().unwrap();
+    assert!(cluster.release(group, 1).await.unwrap());
+}
+
+async fn duplicates_are_stored_once(fx: Fixture) {
+    let log = fx.storage.log();
+    for (name, is_archived, is_committed) in [
+        ("a", false, false),
+        ("b", false, true),
+        ("c", true, false),
+        ("d", true, true),
+    ] {
+        let account = fx.account(name).await;
+        let sent = |stream, may_be_resend| Provenance {
+            receipt: log.next_id(),
+            stream,
+            fingerprint: u64::MAX,
+            may_be_resend,
+        };
+        let original = sent(1, false);
+        let mut expected = Vec::new();
+        for (provenance, is_new) in [
+            (original, true),
+            (original, false),
+            (sent(2, true), false),
+            (sent(3, false), true),
+        ] {
+            let row = StoredMessage {
+                is_archived,
+                ..fx.message(account, "hi")
+            };
+            if is_new {
+                expected.push(row.clone());
+            }
+            let outcome = append(
+                log,
+                row,
+                WriteConditions {
+                    provenance,
+                    writer: None,
+                    unless_duplicate: true,
+                },
+            );
+            if is_committed {
+                outcome.await.unwrap().unwrap();
+            }
+        }
+        assert_eq!(fx.undelivered(account).await, expected);
+        assert!(!log.has_queued(account.into()));
+        let found = log.find_duplicates(account.into(), &[original, sent(4, false)]).await;
+        assert_eq!(found.unwrap(), [Some(expected[0].id), None]);
+    }
+}
+
+async fn fenced_member_cannot_write(fx: Fixture) {
+    let juliet = fx.account("juliet").await;
+    start_group(&fx, 7).await;
+    let log = fx.storage.log();
+    log.join(7, 1);
+    let peer = fx.open_again(|_| {}).await;
+    for (node, has_written) in [(2, true), (3, false)] {
+        peer.log().join(7, node);
+        if has_written {
+            append_as(&fx, peer.log(), juliet, node).await.unwrap().unwrap();
+        }
+        log.fence(node);
+        log.flush_owner(juliet.into()).await.unwrap();
+        let unconditional = peer.log().append(fx.message(juliet, "kept")).unwrap();
+        assert_fenced(append_as(&fx, peer.log(), juliet, node)).await;
+        unconditional.await.unwrap();
+    }
+    assert_eq!(fx.undelivered(juliet).await.len(), 3);
+}
+
+async fn new_group_fences_only_earlier_groups(fx: Fixture) {
+    let juliet = fx.account("juliet").await;
+    start_group(&fx, 7).await;
+    let old = fx.open_again(|_| {}).await;
+    old.log().join(7, 1);
+    append_as(&fx, old.log(), juliet, 1).await.unwrap().unwrap();
+
+    // A restored database can reissue a node ID.
+    start_group(&fx, 8).await;
+    let log = fx.storage.log();
+    log.join(8, 1);
+    append_as(&fx, log, juliet, 1).await.unwrap().unwrap();
+    assert_fenced(append_as(&fx, old.log(), juliet, 1)).await;
+
+    old.log().join(7, 2);
+    assert_fenced(append_as(&fx, old.log(), juliet, 2)).await;
+    append_as(&fx, log, juliet, 1).await.unwrap().unwrap();
+}
+
+async fn rejoining_preserves_queued_rows(fx: Fixture) {
+    let juliet = fx.account("juliet").await;
+    start_group(&fx, 7).await;
+    let log = fx.storage.log();
+    log.join(7, 1);
+    let queued = append_as(&fx, log, juliet, 1);
+    log.join(7, 2);
+    let late = append_as(&fx, log, juliet, 1);
+    append_as(&fx, log, juliet, 2).await.unwrap().unwrap();
+    queued.await.unwrap().unwrap();
+    assert_fenced(late).await;
+    log.leave();
+    assert_eq!(log.writer(), None);
+}
