@@ -201,7 +201,8 @@ impl Command {
 
 impl Change {
     /// Returns `true` if the change affects the list of members.
-    pub(crate) fn affects_members(&self) -> bool {
+    #[must_use]
+    pub fn affects_members(&self) -> bool {
         match self {
             Self::MemberAdded(_) | Self::MemberRemoved(_) | Self::Reset => true,
             Self::Put(..) | Self::Removed(..) => false,

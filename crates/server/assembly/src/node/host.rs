@@ -99,6 +99,12 @@ impl ClusterEventHandler {
         }
     }
 
+    /// Queues fences in the message log. Must run before the router hears of a membership change.
+    fn fence_former_members(&self, state_machine: &StateMachine) {
+        let members = state_machine.members().keys().map(|node| node.0).collect();
+        self.router.storage().log().set_members(members);
+    }
+
     fn queue_loss(&self, loss: NodeLossEvent) {
         // Fails only when the server has stopped.
         let _ = self.losses.send(loss);
@@ -176,6 +182,11 @@ fn stale_entries(router: &Router, sessions: &Directory<EntryValue>, membership: 
 
 impl ClusterHandler for ClusterEventHandler {
     fn on_joined(&self, membership: &Arc<Membership>, state_machine: &StateMachine) {
+        self.router
+            .storage()
+            .log()
+            .join(membership.group().id, membership.me().0);
+        self.fence_former_members(state_machine);
         self.current_membership.store(Some(Arc::clone(membership)));
         self.replace_remote_sessions(state_machine);
     }
@@ -194,12 +205,16 @@ impl ClusterHandler for ClusterEventHandler {
     }
 
     fn on_state_changed(&self, _membership: &Arc<Membership>, state_machine: &StateMachine, changes: &[Change]) {
+        if changes.iter().any(Change::affects_members) {
+            self.fence_former_members(state_machine);
+        }
         for change in changes {
             self.apply_change(state_machine, change);
         }
     }
 
     fn on_node_lost(&self, node: NodeId, undelivered: Vec<Bytes>) {
+        self.router.storage().log().fence(node.0);
         self.queue_loss(NodeLossEvent::Node(node, undelivered));
     }
 
@@ -234,6 +249,7 @@ impl ClusterHandler for ClusterEventHandler {
 
     fn on_left(&self, fence: Arc<Fence>) -> BoxFuture<()> {
         self.current_membership.store(None);
+        self.router.storage().log().leave();
         let router = Arc::clone(&self.router);
         let leaving = self.runtime.spawn(async move { set_standalone(&router, &fence).await });
         Box::pin(async move {
