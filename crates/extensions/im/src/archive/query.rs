@@ -226,7 +226,7 @@ impl Archive<'_> {
         };
 
         for id in [&query.after_id, &page_after].into_iter().flatten() {
-            filter.after = filter.after.max(Some(self.find(cx, id).await?.id));
+            filter.after = filter.after.max(Some(self.find_anchor(cx, id).await?));
         }
         for id in [&query.before_id, &page_before].into_iter().flatten() {
             let before = self.find(cx, id).await?.id;
@@ -238,6 +238,17 @@ impl Archive<'_> {
             page_size: max.unwrap_or(DEFAULT_PAGE_SIZE).min(self.max_page_size) as usize,
             is_initial_page,
         })
+    }
+
+    /// Resolves the ID after which a query starts. It need not be in the archive, because a node can crash between
+    /// delivering a message and committing it.
+    async fn find_anchor(&self, cx: &Context, id: &str) -> Result<LogId, StanzaError> {
+        let id = id.parse::<LogId>().map_err(|_| not_found())?;
+        match cx.storage().log().is_catch_up_anchor(self.owner, id).await {
+            Ok(true) => Ok(id),
+            Ok(false) => Err(not_found()),
+            Err(error) => Err(cx.unavailable("reading an archive", &error)),
+        }
     }
 
     /// Looks up an archived message by ID.

@@ -200,20 +200,30 @@ async fn page_size_is_capped() {
 }
 
 #[tokio::test]
+async fn catch_up_continues_after_uncommitted_id() {
+    let harness = Harness::open().await;
+    let mut romeo = harness.online(ROMEO).await;
+    let _juliet = harness.online(JULIET).await;
+    for text in ["first", "second"] {
+        let lost = harness.router.storage().log().next_id();
+        says(&mut romeo, "juliet@localhost", text).await;
+        let page = query(&mut romeo, &[], &format!("<after>{lost}</after>")).await;
+        assert_eq!(page.expect("a page").results.len(), 1, "{text}");
+    }
+}
+
+#[tokio::test]
 async fn unknown_ids_are_rejected() {
     let harness = Harness::open().await;
     let mut romeo = harness.online(ROMEO).await;
     let mut juliet = harness.online(JULIET).await;
-    says(&mut romeo, "juliet@localhost", "expired").await;
-    let expired = query(&mut romeo, &[], "").await.expect("a page").ids()[0].to_owned();
-    let account = harness.account("romeo@localhost").await;
-    let log = harness.router.storage().log();
-    log.delete_archived(account.id.into(), None)
-        .await
-        .expect("database call should succeed");
+    let now = harness.router.storage().log().next_id().timestamp();
+    let two_days = std::time::Duration::from_hours(48);
+    let expired = LogId::first_at(now - two_days).to_string();
+    let future = LogId::first_at(now + two_days).to_string();
     says(&mut romeo, "juliet@localhost", "hi").await;
-    let foreign = query(&mut juliet, &[], "").await.expect("a page").ids()[1].to_owned();
-    for id in ["made up", "0000000000000", "' OR 1=1--", &expired, &foreign] {
+    let foreign = query(&mut juliet, &[], "").await.expect("a page").ids()[0].to_owned();
+    for id in ["made up", "0000000000000", "' OR 1=1--", &expired, &future, &foreign] {
         for element in ["after", "before"] {
             let rsm = format!("<{element}>{id}</{element}>");
             let response = query(&mut romeo, &[], &rsm).await;

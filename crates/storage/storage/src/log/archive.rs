@@ -3,6 +3,8 @@
 //! Every query is a single index range scan, keyed by owner or by owner and other party. No query counts an entire
 //! archive.
 
+use std::time::Duration;
+
 use jiff::Timestamp;
 
 use super::page::{PageSize, page_columns};
@@ -212,6 +214,27 @@ impl Log {
         let row = self.db.row(ENDS, &self.archive_ends_params(owner)).await?;
         let ends = row.map_or(Ok(None), |row| self.read_ends(&row, 0))?;
         self.confirm_last_delivered(owner, ends).await
+    }
+
+    /// Returns whether a client can catch up from `id`: it is in the archive, or may belong to a message that was
+    /// delivered but never committed.
+    ///
+    /// # Errors
+    /// Fails if the database is unavailable.
+    #[crate::boxed]
+    pub async fn is_catch_up_anchor(&self, owner: LogOwner, id: LogId) -> Result<bool, StorageError> {
+        const OWNER: &str = "SELECT owner_kind, owner_id FROM message_log WHERE id = ?";
+        const MAX_CLOCK_SKEW: Duration = Duration::from_secs(5);
+        const MIN_RETENTION: Duration = Duration::from_hours(24);
+        if let Some(row) = self.db.row(OWNER, args![id]).await? {
+            return Ok((row.int(0)?, row.int(1)?) == owner.columns());
+        }
+
+        let ends = self.archive_ends(owner).await?;
+        let now = self.next_id().timestamp();
+        // An old ID that precedes the whole archive has probably expired, and the client must learn of that gap.
+        let has_expired = id.timestamp() < now - MIN_RETENTION && ends.is_none_or(|ends| id < ends.first);
+        Ok(!has_expired && id.timestamp() <= now + MAX_CLOCK_SKEW)
     }
 
     /// Corrects [`ArchiveEnds::last_delivered`] on MySQL, where a backward index scan can skip rows (see
