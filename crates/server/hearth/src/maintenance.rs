@@ -21,14 +21,19 @@ pub(crate) async fn watch_database(
     let mut ticks = tokio::time::interval(PERIOD);
     let mut was_unavailable = false;
     while stop.run_until_cancelled(ticks.tick()).await.is_some() {
+        let diagnostics = storage.diagnostics();
+        let mut lock = diagnostics.probe_log_lock().await;
         let problem = match timeout(PERIOD, storage.check()).await {
             Ok(result) => result.err().map(|error| error.to_string()),
             Err(_) => Some("not responding".to_owned()),
         };
-        let can_read = problem.is_none();
-        let problem = storage
-            .diagnostics()
-            .write_error()
+        if problem.is_some() && lock.is_none() {
+            // A lock taken just now may have filled the connection pool.
+            lock = diagnostics.probe_log_lock().await;
+        }
+        let can_read = problem.is_none() || lock.is_some();
+        let problem = lock
+            .or_else(|| diagnostics.write_error())
             .map(|error| error.to_string())
             .or(problem);
 

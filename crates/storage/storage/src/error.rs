@@ -263,6 +263,7 @@ fn classify_mysql(number: u16) -> ErrorClass {
         | 1047
         | 1053
         | 1077
+        | 1114
         | 1129
         | 1152
         | 1158..=1161

@@ -171,10 +171,21 @@ impl Diagnostics {
         }
     }
 
-    /// Returns the error if this node's last heartbeat could not be written. The database may still be serving reads.
+    /// Returns the error if this node's heartbeat or messages cannot be written. The database may still serve reads.
     #[must_use]
     pub fn write_error(&self) -> Option<StorageError> {
-        self.db.primary()?.write_error()
+        self.db
+            .primary()
+            .and_then(Primary::write_error)
+            .or_else(|| self.log.write_error())
+    }
+
+    /// Returns an error if a table lock is blocking the message log. If the lock also blocks reads, they fail fast
+    /// until a later call finds it gone, so call this periodically.
+    #[crate::boxed]
+    pub async fn probe_log_lock(&self) -> Option<StorageError> {
+        // Blocked statements may occupy the whole general pool.
+        self.cluster_db.probe_log_lock(self.log.is_stalled()).await
     }
 
     /// Returns the failover risks that this node detected within the last ten seconds, without querying the database.

@@ -87,12 +87,12 @@ pub struct StoredProfile {
 
 /// Selects the [`SessionData`] columns, optionally followed by extra ones.
 macro_rules! select {
-    ($($more:expr)?) => {
+    (@with $undelivered:literal $(, $more:expr)?) => {
         concat!(
             "SELECT a.credentials_version, a.locked, a.locked_until, \
-            (SELECT r.version FROM rosters r WHERE r.account_id = a.id), \
-            (SELECT m.id FROM message_log m WHERE m.owner_kind = 0 AND m.owner_id = a.id AND m.delivered = 0 LIMIT 1), \
-            a.greeting, a.welcomed, a.last_logout, \
+            (SELECT r.version FROM rosters r WHERE r.account_id = a.id), ",
+            $undelivered,
+            ", a.greeting, a.welcomed, a.last_logout, \
             COALESCE((SELECT k.room_id FROM group_bookmarks k WHERE k.account_id = a.id LIMIT 1), \
               (SELECT g.room_id FROM roster_group_members m JOIN room_groups g ON g.group_id = m.group_id \
                WHERE m.account_id = a.id LIMIT 1)), \
@@ -106,6 +106,13 @@ macro_rules! select {
             " FROM accounts a LEFT JOIN pubsub_nodes b ON b.owner = ? AND b.name = 'urn:xmpp:bookmarks:1' \
             LEFT JOIN pubsub_nodes v ON v.owner = ? AND v.name = 'urn:xmpp:vcard4' \
             LEFT JOIN pubsub_nodes n ON n.owner = ? AND n.name = 'urn:xmpp:avatar:metadata' WHERE a.id = ?"
+        )
+    };
+    ($($more:expr)?) => {
+        select!(
+            @with "(SELECT m.id FROM message_log m WHERE m.owner_kind = 0 AND m.owner_id = a.id \
+                   AND m.delivered = 0 LIMIT 1)"
+            $(, $more)?
         )
     };
 }
@@ -123,6 +130,8 @@ impl Accounts {
         credentials_version: i64,
         with_archive: bool,
     ) -> Result<SessionStart, StorageError> {
+        // Reports that the account may have messages.
+        const WITHOUT_LOG: &str = select!(@with "a.id");
         const WITH_ARCHIVE: Sql = Sql::with_mysql(
             select!(end_columns!("")),
             select!(end_columns!(" FORCE INDEX (message_log_archive)")),
@@ -135,7 +144,12 @@ impl Accounts {
             false => (select!().into(), Vec::new()),
         };
         let values = [&args![now][..], &archive_values, args![jid, jid, jid, account]].concat();
-        let row = match self.cancel_on_outage(self.db.row(sql, &values)).await {
+        let mut result = self.cancel_on_outage(self.db.row(sql, &values)).await;
+        let is_log_locked = result.is_err() && self.db.log_lock().check().is_err();
+        if is_log_locked {
+            result = self.db.row(WITHOUT_LOG, args![now, jid, jid, jid, account]).await;
+        }
+        let row = match result {
             Ok(Some(row)) => row,
             Ok(None) => return Ok(SessionStart::Rejected),
             Err(error) if error.is_transient() && self.db.is_unavailable() => {
@@ -161,7 +175,7 @@ impl Accounts {
         }
 
         let mut archive = None;
-        if with_archive {
+        if with_archive && !is_log_locked {
             let ends = self.log.read_ends(&row, 15)?;
             archive = Some(self.log.confirm_last_delivered(account.into(), ends).await?);
         }

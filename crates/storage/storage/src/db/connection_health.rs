@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
+use super::log_lock::LogLock;
 use crate::StorageError;
 
 /// Idle time after which a connection is pinged before use, in case a firewall has closed it.
@@ -42,6 +43,7 @@ pub(super) struct ConnectionHealth {
     is_unreachable: AtomicBool,
     /// Number of outages that have ended.
     recoveries: watch::Sender<u64>,
+    pub(super) log_lock: LogLock,
 }
 
 impl Default for ConnectionHealth {
@@ -54,6 +56,7 @@ impl Default for ConnectionHealth {
             last_response: AtomicU64::new(0),
             is_unreachable: AtomicBool::new(false),
             recoveries: watch::Sender::new(0),
+            log_lock: LogLock::default(),
         }
     }
 }

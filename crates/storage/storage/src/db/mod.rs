@@ -12,6 +12,7 @@ mod connection_health;
 mod descending;
 pub(crate) mod encryption;
 mod epoch;
+mod log_lock;
 mod long_transaction;
 mod many_rows;
 mod notify;

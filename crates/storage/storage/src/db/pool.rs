@@ -324,12 +324,19 @@ impl PooledConnection {
         fetch: Fetch,
     ) -> Result<QueryOutput, StorageError> {
         let pool = self.pool.clone();
-        let result = pool
-            .0
-            .manager()
-            .health
-            .with_timeout(self.connection().query(sql, args, fetch))
-            .await;
+        let connector = pool.0.manager();
+        let health = &connector.health;
+        let yields_to_lock = connector.purpose == Purpose::General
+            && matches!(connector.source, Source::Server(_))
+            && sql.standard().contains("message_log");
+        if yields_to_lock {
+            health.log_lock.check()?;
+        }
+        let result = tokio::select! {
+            biased;
+            result = health.with_timeout(self.connection().query(sql, args, fetch)) => result,
+            error = health.log_lock.detected(), if yields_to_lock => Err(error),
+        };
         self.finish(result)
     }
 
@@ -413,7 +420,11 @@ impl PooledConnection {
             // Use a short timeout, because a few hung connections would exhaust this small pool.
             (_, Purpose::Cluster) => matches!(timeout(PING_TIMEOUT, cleanup).await, Ok(Ok(()))),
             // The database keeps running a slow statement regardless, so replacing the connection would only add load.
-            _ => connector.health.with_timeout(cleanup).await.is_ok(),
+            _ => tokio::select! {
+                biased;
+                result = connector.health.with_timeout(cleanup) => result.is_ok(),
+                _ = connector.health.log_lock.detected() => false,
+            },
         };
         slot.state = if is_ready { State::Ready } else { State::Unusable };
         is_ready

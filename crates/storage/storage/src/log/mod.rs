@@ -245,6 +245,7 @@ impl Log {
     /// # Errors
     /// See [`Log::flush`].
     pub async fn flush_messages(&self) -> Result<(), StorageError> {
+        self.db.log_lock().check()?;
         self.handle.queue.flush_messages().await
     }
 
@@ -289,6 +290,11 @@ impl Log {
     #[must_use]
     pub fn backpressure_delay(&self, message_bytes: usize) -> Duration {
         self.handle.queue.backpressure_delay(message_bytes)
+    }
+
+    /// Returns the reason why the writer is failing or stuck, if it is.
+    pub(crate) fn write_error(&self) -> Option<StorageError> {
+        self.handle.queue.write_error()
     }
 
     /// Returns the queue's occupancy and the error, if any, from the writer's last attempt.

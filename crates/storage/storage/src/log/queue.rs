@@ -176,6 +176,17 @@ impl Queue {
         state.write_error.is_none() && state.last_write_at.is_some_and(|at| at.elapsed() < STALL_TIMEOUT)
     }
 
+    pub(super) fn write_error(&self) -> Option<StorageError> {
+        const STUCK: &str =
+            "a message commit is stuck; check for a blocking lock, a full disk or an unreachable standby";
+        let state = self.state.lock();
+        let is_stuck = state.attempt_started_at.is_some_and(|at| at.elapsed() > STALL_TIMEOUT);
+        state
+            .write_error
+            .clone()
+            .or_else(|| is_stuck.then(|| StorageError::timed_out(STUCK)))
+    }
+
     pub(super) fn is_stalled(&self) -> bool {
         let state = self.state.lock();
         state.write_error.is_some() || state.attempt_started_at.is_some_and(|at| at.elapsed() > SLOW_ATTEMPT)
