@@ -16,6 +16,7 @@ use openraft::{AnyError, EmptyNode};
 
 use super::message::{Call, Reply, Request, encode};
 use super::rounds::Rounds;
+use super::runtime::MIN_RPC_TIMEOUT;
 use super::transport::RaftTransport;
 use super::{Types, Vote};
 use crate::link::CallError;
@@ -63,7 +64,7 @@ impl PeerNetwork {
     }
 
     async fn send_request(&self, request: Request, action: RPCTypes, option: RPCOption) -> Result<Reply, RpcError> {
-        let timeout = option.hard_ttl();
+        let timeout = option.hard_ttl().max(MIN_RPC_TIMEOUT);
         self.call(request, timeout).await.map_err(|error| match error {
             CallError::Timeout => RPCError::Timeout(Timeout {
                 action,

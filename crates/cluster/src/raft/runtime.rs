@@ -1,4 +1,5 @@
-//! Makes openraft draw its election timeouts from `base::random`, so that a simulation can reproduce them.
+//! Makes openraft draw its election timeouts from `base::random`, so that a simulation can reproduce them, and
+//! decouples its RPC timeout from the heartbeat interval.
 
 use std::time::Duration;
 
@@ -6,7 +7,14 @@ use openraft::{AsyncRuntime, OptionalSend, TokioRuntime, async_runtime::TokioOne
 use rand_core::RngCore;
 use tokio::{sync::oneshot, task, time};
 
-/// openraft's tokio runtime with a different random number generator.
+/// Minimum timeout for a Raft RPC, and thus the longest round trip that a group tolerates.
+///
+/// COMPAT(openraft, 0.9): `AppendEntries` times out after one heartbeat interval, which would discard every response
+/// on a slow link. A late response cannot extend a lease, because rounds are dated by their requests. Keep this well
+/// below the election timeout: openraft sends no heartbeats while a configuration change waits for pending RPCs.
+pub(super) const MIN_RPC_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// openraft's tokio runtime with a different random number generator and a minimum timeout.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Runtime;
 
@@ -43,7 +51,7 @@ impl AsyncRuntime for Runtime {
     }
 
     fn timeout<R, F: Future<Output = R> + OptionalSend>(duration: Duration, future: F) -> Self::Timeout<R, F> {
-        TokioRuntime::timeout(duration, future)
+        TokioRuntime::timeout(duration.max(MIN_RPC_TIMEOUT), future)
     }
 
     fn timeout_at<R, F: Future<Output = R> + OptionalSend>(deadline: Self::Instant, future: F) -> Self::Timeout<R, F> {

@@ -20,7 +20,7 @@ use crate::{Group, NodeId};
 const PAUSE: Duration = Duration::from_millis(50);
 /// Timeout for three nodes to become voters.
 const START_TIMEOUT: Duration = Duration::from_secs(20);
-const LEADER: NodeId = NodeId(1);
+pub(super) const LEADER: NodeId = NodeId(1);
 
 #[tokio::test(start_paused = true)]
 async fn last_candidate_replaces_dead_leader_immediately() {
@@ -39,7 +39,7 @@ async fn last_candidate_replaces_dead_leader_immediately() {
     assert_eq!(followers.map(|follower| follower.leader()), [Some(NodeId(3)); 2]);
 }
 
-async fn start(network: &Arc<Network>, me: NodeId) -> Arc<Consensus> {
+pub(super) async fn start(network: &Arc<Network>, me: NodeId) -> Arc<Consensus> {
     let endpoint = network.endpoint(me);
     let watcher = Arc::new(|_: &_, _: &[_]| {});
     let group = Group { epoch: 1, id: 1 };
@@ -52,7 +52,7 @@ async fn start(network: &Arc<Network>, me: NodeId) -> Arc<Consensus> {
 }
 
 /// Admits nodes 1 to 3, promotes them to voters and waits for the change to propagate.
-async fn make_voters(leader: &Arc<Consensus>) {
+pub(super) async fn make_voters(leader: &Arc<Consensus>) {
     while leader.leader() != Some(LEADER) {
         sleep(PAUSE).await;
     }

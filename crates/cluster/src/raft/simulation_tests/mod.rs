@@ -24,6 +24,7 @@ mod network;
     reason = "shared with the lease simulation, which uses more of it"
 )]
 mod random;
+mod slow_links;
 mod world;
 
 /// Default number of worlds, which takes about half a minute in a debug build. `cargo xtask soak` runs more.

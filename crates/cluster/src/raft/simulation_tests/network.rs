@@ -98,6 +98,11 @@ impl Network {
         state.delay_millis = (0, state.random.between(10, 400));
     }
 
+    /// Delays every message by the same one-way latency.
+    pub(super) fn set_latency(&self, millis: u64) {
+        self.0.lock().delay_millis = (millis, millis + 1);
+    }
+
     pub(super) fn heal(&self) {
         let mut state = self.0.lock();
         state.blocked_pairs.clear();
