@@ -100,7 +100,7 @@ impl Driver {
         self.problem.is_some()
     }
 
-    fn send(&self, to: Peer, message: &Message) {
+    pub(super) fn send(&self, to: Peer, message: &Message) {
         let node = match to {
             Peer::Node(node) => Some(node),
             Peer::Server(server) => self.registry_view.newest_node(server),

@@ -19,6 +19,7 @@ use super::link_handler::LinkHandler;
 use super::membership::{ActiveMembership, Membership};
 use super::prober::spawn_prober;
 use super::proposer::Proposer;
+use super::streams::MemberStreams;
 use crate::discovery::{Discovery, LocalNode};
 use crate::lease::{Micros, SECOND};
 use crate::link::{ClusterCa, Identity, LinkSettings, Links, Port};
@@ -312,10 +313,13 @@ impl Driver {
     fn change_listener(&self, incarnation: &Incarnation) -> ChangeListener {
         let active_membership = Arc::clone(&incarnation.active_membership);
         let handler = Arc::clone(&self.services.handler);
-        let me = incarnation.me;
+        let streams = MemberStreams::default();
         let links = Arc::downgrade(&incarnation.links);
         let events = Arc::clone(&self.events);
         Arc::new(move |machine, changes| {
+            let Some(links) = links.upgrade() else { return };
+            // This comes first, because the handler may send to a new member right away.
+            let gone = streams.update(&links, machine, changes);
             let membership = active_membership.get();
             if let Some(membership) = &membership {
                 handler.on_state_changed(membership, machine, changes);
@@ -323,14 +327,10 @@ impl Driver {
                     events.set_members(machine.members().keys().copied());
                 }
             }
-            for change in changes {
-                if let (Change::MemberRemoved(node), Some(links)) = (change, links.upgrade())
-                    && *node != me
-                {
-                    let messages = links.remove_peer(*node);
-                    if membership.is_some() {
-                        handler.on_node_lost(*node, messages);
-                    }
+            for node in gone {
+                let messages = links.remove_peer(node);
+                if membership.is_some() {
+                    handler.on_node_lost(node, messages);
                 }
             }
         })

@@ -145,7 +145,8 @@ impl Membership {
     /// backpressure.
     ///
     /// # Errors
-    /// Hands the message back if the member is gone or is not keeping up.
+    /// Hands the message back if it is too long, or if either node's incarnation has ended or is about to end because
+    /// the stream has overflowed.
     pub fn send(&self, node: NodeId, message: Bytes) -> Result<Duration, Bytes> {
         use crate::link::SendError::{Full, TooLong, UnknownPeer};
         if self.has_ended() {
@@ -157,7 +158,11 @@ impl Membership {
                 base::metrics::CLUSTER_MESSAGES_REJECTED.increment();
                 Err(message)
             }
-            Err(UnknownPeer(message) | TooLong(message)) => Err(message),
+            Err(TooLong(message)) => {
+                tracing::error!(target: "cluster", %node, bytes = message.len(), "message is too long for the link");
+                Err(message)
+            }
+            Err(UnknownPeer(message)) => Err(message),
         }
     }
 

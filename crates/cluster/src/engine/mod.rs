@@ -14,6 +14,7 @@
 //! - `prober` and `registry_view` track peers and their socket addresses.
 //! - `heartbeat` maintains this node's row in the server registry.
 //! - `link_handler` dispatches messages and events from the links.
+//! - `streams` keeps an ordered stream open to each member.
 
 mod cluster;
 mod driver;
@@ -32,6 +33,7 @@ mod prober;
 mod proposer;
 mod registry_view;
 mod status;
+mod streams;
 mod ticks;
 
 pub use cluster::{Cluster, ClusterStatus, MemberInfo, MemberStatus, Options, StartError};

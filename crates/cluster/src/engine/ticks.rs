@@ -46,6 +46,7 @@ impl Driver {
         self.check_exclusion(now);
         self.elect_if_due(now);
         self.expire_if_due(now);
+        self.restart_stalled_members(now);
     }
 
     /// Removes expired entries. In a cluster only the leader does this, so only its clock matters.

@@ -34,7 +34,7 @@ use crate::{Group, NodeId};
 /// Reasons why a message cannot be queued. Each variant hands the message back.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum SendError {
-    /// The send window is full. See [`super::WINDOW_MESSAGES`] and [`super::WINDOW_BYTES`].
+    /// The stream has exceeded its hard memory limit and accepts no more messages. See [`Links::stalled_nodes`].
     #[error("peer is not keeping up")]
     Full(Bytes),
     /// The peer is unknown, or was removed.
@@ -148,15 +148,20 @@ impl Links {
     /// connections until they are removed.
     pub fn set_peers<S: BuildHasher>(&self, peers: &HashMap<NodeId, Vec<SocketAddr>, S>) {
         for node in peers.keys().filter(|node| **node != self.node()) {
-            if let Err(rejection) = self.core.get_or_add_peer(*node) {
-                tracing::warn!(target: "cluster", server = storage::node_name(node.0), %node, "failed to add peer: {rejection}");
-            }
+            self.add_peer(*node);
         }
         for peer in self.core.peers() {
             let addresses = peers.get(&peer.node).cloned().unwrap_or_default();
             if std::mem::replace(&mut *peer.addresses.lock(), addresses.clone()) != addresses {
                 peer.wake_dialers();
             }
+        }
+    }
+
+    /// Registers a peer, so that messages can be queued for it before it has been discovered.
+    pub fn add_peer(&self, node: NodeId) {
+        if let Err(rejection) = self.core.get_or_add_peer(node) {
+            tracing::warn!(target: "cluster", server = storage::node_name(node.0), %node, "failed to add peer: {rejection}");
         }
     }
 
@@ -235,7 +240,8 @@ impl Links {
     /// sender should pause, as backpressure.
     ///
     /// # Errors
-    /// Hands the message back in a [`SendError`] if the peer is unknown, its window is full or the message is too long.
+    /// Hands the message back in a [`SendError`] if the peer is unknown, its stream has overflowed or the message is
+    /// too long.
     pub fn send(&self, to: NodeId, message: Bytes) -> Result<Duration, SendError> {
         if message.len() > MAX_BODY_BYTES {
             return Err(SendError::TooLong(message));
@@ -243,7 +249,15 @@ impl Links {
         let Some(peer) = self.core.peer(to) else {
             return Err(SendError::UnknownPeer(message));
         };
-        let result = peer.window.lock().push(message);
+
+        let mut window = peer.window.lock();
+        let had_overflowed = window.has_overflowed();
+        let result = window.push(message);
+        if window.has_overflowed() && !had_overflowed {
+            tracing::error!(target: "cluster", node = %to, "send queue overflowed; the stalled node will rejoin the cluster");
+        }
+        drop(window);
+
         let pause = result.map_err(|message| {
             if peer.removed.is_cancelled() {
                 SendError::UnknownPeer(message)
@@ -253,6 +267,16 @@ impl Links {
         })?;
         peer.writable.notify_one();
         Ok(pause)
+    }
+
+    /// Returns the node at fault for each stream that has overflowed. That is the peer, unless this node is too far
+    /// behind to read the peer's acks. Only a new incarnation can repair the stream.
+    pub fn stalled_nodes(&self) -> Vec<NodeId> {
+        let peers = self.core.peers().into_iter();
+        let overflowed = peers.filter(|peer| peer.window.lock().has_overflowed());
+        overflowed
+            .map(|peer| if peer.is_inbound_full() { self.node() } else { peer.node })
+            .collect()
     }
 
     /// Permanently disconnects a peer that has been declared dead, and returns its unacknowledged messages in order.

@@ -3,8 +3,8 @@
 //! stream.
 //!
 //! **Invariant:** as long as both processes are alive, the stream is delivered in order, without loss or duplication.
-//! Missing messages are retransmitted after a reconnect. Senders never wait for a stalled peer: once its send window is
-//! full, they get an error immediately.
+//! Missing messages are retransmitted after a reconnect. Senders never wait for a stalled peer: as its send window
+//! fills, they are asked to pause. At a hard memory limit the stream *overflows*, and rejects all further messages.
 //!
 //! *Runtimes.* Control connections run on the cluster's own runtime, so a busy node is not mistaken for a dead one.
 //! Data connections run on the runtime that handles their messages, which avoids a thread handoff per message.

@@ -200,6 +200,11 @@ impl Peer {
         Ok(())
     }
 
+    /// Returns whether the inbound queue is full, which also keeps the data connection from reading acks.
+    pub(crate) fn is_inbound_full(&self) -> bool {
+        self.inbound.capacity() == 0
+    }
+
     /// Returns the number of handled messages that are not acknowledged yet.
     pub(crate) fn unacked_count(&self) -> u64 {
         let acked = self.last_acked.load(Ordering::Acquire);

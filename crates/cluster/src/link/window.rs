@@ -9,15 +9,18 @@ use std::time::Duration;
 use base::failpoint::Failpoint;
 use bytes::Bytes;
 
-/// Maximum number of unacknowledged messages per peer: a third of a second's worth at 50,000 messages per second.
+/// Number of unacknowledged messages that fills the window: a third of a second's worth at 50,000 messages per second.
 pub const WINDOW_MESSAGES: usize = 16 * 1024;
-/// Maximum total size of unacknowledged messages, which bounds the memory that a stalled peer can tie up.
+/// Total size of unacknowledged messages that fills the window.
 pub const WINDOW_BYTES: usize = 32 * 1024 * 1024;
+/// Hard limit on the number of unacknowledged messages, as a multiple of the window.
+const OVERFLOW_WINDOWS: usize = 64;
+/// Hard limit on their total size, which bounds the memory that a stalled peer can tie up.
+const OVERFLOW_BYTES: usize = 4 * WINDOW_BYTES;
 /// Maximum backpressure delay per message.
 ///
 /// There is no delay until the window is half full, by message count or by size. From there, the delay grows linearly
-/// to this value, which slows busy senders to the peer's pace. As a result, the window of an unresponsive peer does not
-/// fill up before the peer is declared dead, unless there are very many concurrent senders.
+/// to this value, which slows busy senders to the peer's pace. A full window keeps queueing messages.
 pub const MAX_PAUSE: Duration = Duration::from_secs(1);
 
 /// Queue of unacknowledged messages to one peer.
@@ -33,18 +36,17 @@ pub(crate) struct Window {
     connection: Option<u64>,
     /// Set once the window has been drained and accepts no more messages.
     closed: bool,
+    /// Set once a message has exceeded a hard limit. Never cleared, because the stream must not continue past a gap.
+    has_overflowed: bool,
 }
 
 impl Window {
-    /// Appends a message and returns how long the sender should pause. Hands the message back if the window is full or
-    /// closed.
+    /// Appends a message and returns how long the sender should pause. Hands the message back if the window has
+    /// overflowed or is closed.
     pub(crate) fn push(&mut self, message: Bytes) -> Result<Duration, Bytes> {
-        let capacity = if Failpoint::FullLinks.is_active() {
-            4
-        } else {
-            WINDOW_MESSAGES
-        };
-        if self.closed || self.messages.len() >= capacity || self.bytes + message.len() > WINDOW_BYTES {
+        self.has_overflowed |=
+            self.messages.len() >= OVERFLOW_WINDOWS * window_messages() || self.bytes + message.len() > OVERFLOW_BYTES;
+        if self.closed || self.has_overflowed {
             return Err(message);
         }
         self.bytes += message.len();
@@ -52,8 +54,12 @@ impl Window {
         Ok(self.backpressure_delay())
     }
 
+    pub(crate) fn has_overflowed(&self) -> bool {
+        self.has_overflowed
+    }
+
     fn backpressure_delay(&self) -> Duration {
-        let messages = pressure(self.messages.len(), WINDOW_MESSAGES);
+        let messages = pressure(self.messages.len(), window_messages());
         MAX_PAUSE.mul_f64(messages.max(pressure(self.bytes, WINDOW_BYTES)))
     }
 
@@ -107,10 +113,18 @@ impl Window {
     }
 }
 
+fn window_messages() -> usize {
+    if Failpoint::FullLinks.is_active() {
+        16
+    } else {
+        WINDOW_MESSAGES
+    }
+}
+
 /// Returns 0 if at most half of `limit` is used, rising linearly to 1 when all of it is.
 fn pressure(used: usize, limit: usize) -> f64 {
     let half = limit / 2;
-    used.saturating_sub(half) as f64 / half as f64
+    used.min(limit).saturating_sub(half) as f64 / half as f64
 }
 
 /// The stream has moved to another connection.
@@ -182,15 +196,20 @@ mod tests {
     }
 
     #[test]
-    fn full_window_returns_message() {
-        let mut window = Window::default();
-        let large = Bytes::from(vec![0; WINDOW_BYTES]);
-        window.push(large).unwrap();
-        assert_eq!(window.push(Bytes::from_static(b"x")), Err(Bytes::from_static(b"x")));
-        assert!(window.ack(1));
-        for _ in 0..WINDOW_MESSAGES {
-            window.push(Bytes::new()).unwrap();
+    fn full_window_queues_until_overflow_which_is_final() {
+        for (size, limit) in [(0, OVERFLOW_WINDOWS * WINDOW_MESSAGES), (1024, OVERFLOW_BYTES / 1024)] {
+            let message = Bytes::from(vec![0; size]);
+            let mut window = Window::default();
+            for _ in 0..limit {
+                window.push(message.clone()).unwrap();
+            }
+            assert_eq!(window.backpressure_delay(), MAX_PAUSE);
+            assert!(!window.has_overflowed());
+
+            assert!(window.push(message.clone()).is_err());
+            assert!(window.ack(100));
+            assert!(window.push(message).is_err(), "stream should not continue past a gap");
+            assert!(window.has_overflowed());
         }
-        assert!(window.push(Bytes::new()).is_err());
     }
 }

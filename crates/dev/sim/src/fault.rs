@@ -24,7 +24,7 @@ pub enum Fault {
     Split(Node),
     /// Packets between the node and its peers take up to 200 ms.
     Delay(Node),
-    /// Like `Delay`, and the node's send windows have room for only a few messages.
+    /// Like `Delay`, and the node's send windows apply backpressure after only a few messages.
     FullLinks(Node),
     /// A node's wall clock is stepped. Healing steps it back.
     ClockJump {

@@ -3,13 +3,13 @@
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
-use cluster::link::{LinkEvent, Purpose, SendError};
+use cluster::link::{LinkEvent, MAX_PAUSE, Purpose, SendError};
 use cluster::{Group, NodeId};
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::Semaphore;
 
 use crate::links::proxy::Proxy;
-use crate::links::support::{ECHO, GROUP, TestGroup, deadline, number, pair};
+use crate::links::support::{ECHO, GROUP, TestGroup, deadline, introduce, number, pair};
 
 const CUTS: usize = 200;
 
@@ -69,15 +69,11 @@ async fn stalled_peer_fills_window_without_blocking_other_traffic() {
     let (one, two) = pair(&group).await;
     two.received.data_permits.forget_permits(Semaphore::MAX_PERMITS);
     let large = Bytes::from(vec![b'x'; 1024 * 1024]);
-    let mut queued = 0;
-    while one.links.send(NodeId(2), large.clone()).is_ok() {
-        queued += 1;
+    for _ in 0..32 {
+        one.links.send(NodeId(2), large.clone()).unwrap();
     }
-    assert_eq!(queued, 32, "window should hold 32 MiB");
-    assert_eq!(
-        one.links.send(NodeId(2), large.clone()),
-        Err(SendError::Full(large.clone()))
-    );
+    assert_eq!(one.links.send(NodeId(2), large), Ok(MAX_PAUSE));
+    assert!(one.links.stalled_nodes().is_empty());
     for count in 0..100 {
         let response = one.links.call(NodeId(2), ECHO, number(count), deadline()).await;
         assert_eq!(response.unwrap(), number(count));
@@ -86,7 +82,7 @@ async fn stalled_peer_fills_window_without_blocking_other_traffic() {
     two.links.send(NodeId(1), number(1)).unwrap();
     one.received.until(|received| received.data_count() == 1).await;
     two.received.data_permits.add_permits(1000);
-    two.received.until(|received| received.data_count() == 32).await;
+    two.received.until(|received| received.data_count() == 33).await;
 }
 
 #[tokio::test]
@@ -162,4 +158,28 @@ async fn stream_pauses_until_nodes_share_group() {
     two.received.until(|received| received.data_count() == 5).await;
     let numbers: Vec<_> = two.received.data.lock().iter().map(|(_, body)| body.clone()).collect();
     assert_eq!(numbers, (0..5).map(number).collect::<Vec<_>>());
+}
+
+#[tokio::test]
+async fn overflow_names_stalled_peer() {
+    let one = TestGroup::new().node(1);
+    one.links.add_peer(NodeId(2));
+    let large = Bytes::from(vec![b'x'; 1024 * 1024]);
+    for _ in 0..128 {
+        one.links.send(NodeId(2), large.clone()).unwrap();
+    }
+    assert_eq!(one.links.send(NodeId(2), number(0)), Err(SendError::Full(number(0))));
+    assert_eq!(one.links.stalled_nodes(), [NodeId(2)]);
+}
+
+#[tokio::test]
+async fn message_waits_for_undiscovered_peer() {
+    let group = TestGroup::new();
+    let one = group.node(1);
+    one.links.add_peer(NodeId(2));
+    one.links.send(NodeId(2), number(0)).unwrap();
+
+    let two = group.node(2);
+    introduce(&one, &two);
+    two.received.until(|received| received.data_count() == 1).await;
 }
