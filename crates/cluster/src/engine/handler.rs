@@ -68,8 +68,14 @@ pub trait ClusterHandler: Send + Sync + 'static {
     /// if the node is due to join again.
     fn on_left(&self, fence: Arc<Fence>) -> BoxFuture<'static, ()>;
 
+    /// Returns whether the handler can take messages addressed to the node ID `me`. They wait until it can, and until
+    /// both ends are members in this node's replica.
+    fn is_ready(&self, _me: NodeId) -> bool {
+        true
+    }
+
     /// Handles a message from a peer's ordered stream. The next one is not delivered until the returned future
-    /// completes.
+    /// completes. The future is dropped if it is still pending a second after either node's membership has ended.
     fn on_message(&self, from: NodeId, body: Bytes) -> BoxFuture<'static, ()>;
 
     /// Returns the runtime for [`ClusterHandler::on_message`], data connections and RPC handlers, or `None` to use the

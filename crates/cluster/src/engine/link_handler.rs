@@ -145,6 +145,13 @@ impl Receiver for LinkHandler {
         }
     }
 
+    fn is_ready(&self, from: NodeId) -> bool {
+        let Some(membership) = self.services.caches.membership() else {
+            return false;
+        };
+        membership.me() == self.me && membership.others().contains(&from) && self.services.handler.is_ready(self.me)
+    }
+
     fn on_data(&self, from: NodeId, body: Bytes) -> BoxFuture<'static, ()> {
         self.services.handler.on_message(from, body)
     }

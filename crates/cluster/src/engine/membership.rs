@@ -90,6 +90,19 @@ impl Membership {
     pub(super) fn end(&self) {
         self.has_ended.store(true, Ordering::Release);
         self.ended.cancel();
+        self.links.stop_delivery();
+    }
+
+    /// Waits until the last message from a lost member has been handled, which takes at most a second.
+    #[crate::boxed]
+    pub async fn drained(&self, node: NodeId) {
+        self.links.drained(Some(node)).await;
+    }
+
+    /// Waits until the last message of an ended membership has been handled, which takes at most a second.
+    #[crate::boxed]
+    pub async fn all_drained(&self) {
+        self.links.drained(None).await;
     }
 
     /// Returns the runtime that runs the cluster's own tasks.

@@ -1,29 +1,29 @@
-//! State shared by all link tasks, along with the accept loop and inbound message delivery.
+//! State shared by all link tasks, along with the accept loop.
 
 use std::collections::{BTreeSet, HashMap};
 use std::io;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
 
 use base::hash::RandomState;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use transport::{ListenSocket, Socket};
 
 use super::connection;
 use super::control::Control;
+use super::delivery::Delivery;
 use super::dial::keep_connected;
 use super::frame::Header;
 use super::handshake::{CompletedHandshake, HandshakeError, respond};
 use super::hello::{Hello, Purpose, Rejection, send_frame};
 use super::identity::Identity;
 use super::listener::{PendingConnections, PendingSlot};
-use super::peer::{ActiveConnection, InboundMessage, Peer};
+use super::peer::{ActiveConnection, Peer};
 use super::receiver::Receiver;
 use super::settings::LinkSettings;
 use crate::{Group, NodeId};
@@ -33,12 +33,6 @@ const MAX_PEERS: usize = 256;
 /// Maximum number of dead node IDs to remember. Evicting the oldest is safe, because IDs are never reused and those
 /// nodes' connections timed out long ago.
 const MAX_REMEMBERED_DEAD: usize = 4096;
-/// Number of handled but unacknowledged messages that triggers an ack. Acks are not urgent, since they only let the
-/// peer free its buffer, so they are batched and piggybacked on other writes.
-const ACK_THRESHOLD: u64 = 64;
-/// Maximum ack delay. Kept short to limit duplicates: if this process dies, the peer reroutes every unacknowledged
-/// message, even those that were already handled.
-const ACK_DELAY: Duration = Duration::from_millis(10);
 
 /// Random number source for retry jitter.
 pub type Random = Arc<dyn Fn() -> u64 + Send + Sync>;
@@ -50,6 +44,10 @@ pub(crate) struct Core {
     pub(crate) runtime: Handle,
     pub(crate) random: Random,
     pub(crate) stop: CancellationToken,
+    /// Stops the delivery of inbound messages. A child of `stop`.
+    pub(crate) stop_delivery: CancellationToken,
+    /// The peers whose messages may still reach the handler.
+    pub(crate) delivering: watch::Sender<BTreeSet<NodeId>>,
     /// Origin for ping timestamps.
     pub(crate) started_at: Instant,
     /// Number of connections dropped without being authenticated as a peer.
@@ -92,13 +90,16 @@ impl Core {
         runtime: Handle,
         random: Random,
     ) -> Self {
+        let stop = CancellationToken::new();
         Self {
             identity,
             settings,
             receiver,
             runtime,
             random,
-            stop: CancellationToken::new(),
+            stop_delivery: stop.child_token(),
+            stop,
+            delivering: watch::Sender::new(BTreeSet::new()),
             started_at: Instant::now(),
             unauthenticated: AtomicU64::new(0),
             group: Mutex::new(None),
@@ -161,10 +162,10 @@ impl Core {
         }
         let (peer, inbound) = Peer::new(node);
         peers.insert(node, Arc::clone(&peer));
+        let delivery = Delivery::new(Arc::clone(self), Arc::clone(&peer));
         drop(peers);
 
-        self.data_runtime()
-            .spawn(deliver_inbound(Arc::clone(self), Arc::clone(&peer), inbound));
+        self.data_runtime().spawn(delivery.run(inbound));
         for purpose in [Purpose::Control, Purpose::Data] {
             self.runtime
                 .spawn(keep_connected(Arc::clone(self), Arc::clone(&peer), purpose));
@@ -310,39 +311,6 @@ async fn finish_handshake(core: Arc<Core>, mut handshake: CompletedHandshake) {
         }
         Err(rejection) => {
             let _ = send_frame(&mut handshake.writer, &Header::Rejected(rejection)).await;
-        }
-    }
-}
-
-/// Delivers a peer's messages to the handler one at a time, across reconnects, and schedules acks. Messages received
-/// before the peer died are still delivered.
-async fn deliver_inbound(core: Arc<Core>, peer: Arc<Peer>, mut inbound: mpsc::Receiver<InboundMessage>) {
-    let ack_timer = tokio::time::sleep(ACK_DELAY);
-    tokio::pin!(ack_timer);
-    let mut is_armed = false;
-    loop {
-        let message = tokio::select! {
-            biased;
-            message = inbound.recv() => message,
-            () = peer.removed.cancelled() => return,
-            () = core.stop.cancelled() => return,
-            () = &mut ack_timer, if is_armed => {
-                is_armed = false;
-                if peer.unacked_count() > 0 {
-                    peer.writable.notify_one();
-                }
-                continue;
-            }
-        };
-        let Some((number, body)) = message else { return };
-        core.receiver.on_data(peer.node, body).await;
-        peer.last_handled.store(number, Ordering::Release);
-        if !is_armed {
-            is_armed = true;
-            ack_timer.as_mut().reset(Instant::now() + ACK_DELAY);
-        }
-        if peer.unacked_count() >= ACK_THRESHOLD {
-            peer.writable.notify_one();
         }
     }
 }

@@ -128,6 +128,25 @@ impl Links {
         self.core.stop.cancel();
     }
 
+    /// Permanently stops handling inbound streams. Their remaining messages stay unacknowledged.
+    pub fn stop_delivery(&self) {
+        self.core.stop_delivery.cancel();
+    }
+
+    /// Waits until the handler is done with the stream from `node`, or with all streams if `None`. This takes at most a
+    /// second after [`Self::remove_peer`], [`Self::stop_delivery`] or [`Self::shutdown`].
+    #[crate::boxed]
+    pub async fn drained(&self, node: Option<NodeId>) {
+        let mut delivering = self.core.delivering.subscribe();
+        // Cannot fail: the sender lives as long as `self`.
+        let _ = delivering
+            .wait_for(|nodes| match node {
+                Some(node) => !nodes.contains(&node),
+                None => nodes.is_empty(),
+            })
+            .await;
+    }
+
     /// Returns the local node's ID.
     pub fn node(&self) -> NodeId {
         self.core.node()

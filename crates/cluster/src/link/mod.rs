@@ -20,6 +20,7 @@ mod ca;
 mod connection;
 mod control;
 mod core;
+mod delivery;
 mod dial;
 mod frame;
 mod handshake;

@@ -27,6 +27,10 @@ pub trait Receiver: Send + Sync + 'static {
     fn on_call(&self, from: Origin, kind: u8, body: Bytes) -> BoxFuture<'static, Result<Bytes, HandlerError>>;
     /// Handles a notification. Blocks the control connection, so it must return promptly.
     fn on_notification(&self, from: Origin, kind: u8, body: Bytes);
+    /// Returns whether a peer's ordered stream may start. Its messages wait until then.
+    fn is_ready(&self, _from: NodeId) -> bool {
+        true
+    }
     /// Handles a message from a peer's ordered stream. The message is acknowledged, and the next one delivered, once
     /// the future completes. A slow handler applies backpressure to this stream only.
     fn on_data(&self, from: NodeId, body: Bytes) -> BoxFuture<'static, ()>;

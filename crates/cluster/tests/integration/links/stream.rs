@@ -9,7 +9,7 @@ use tokio::runtime::{Builder, Runtime};
 use tokio::sync::Semaphore;
 
 use crate::links::proxy::Proxy;
-use crate::links::support::{ECHO, GROUP, TestGroup, deadline, introduce, number, pair};
+use crate::links::support::{ECHO, GROUP, Node, TestGroup, deadline, introduce, number, pair, with_timeout};
 
 const CUTS: usize = 200;
 
@@ -182,4 +182,48 @@ async fn message_waits_for_undiscovered_peer() {
     let two = group.node(2);
     introduce(&one, &two);
     two.received.until(|received| received.data_count() == 1).await;
+}
+
+/// Sends three messages to node 2, followed by enough round trips for them to arrive.
+async fn send_three(sender: &Node) {
+    for count in 0..3 {
+        sender.links.send(NodeId(2), number(count)).unwrap();
+    }
+    for count in 0..20 {
+        sender
+            .links
+            .call(NodeId(2), ECHO, number(count), deadline())
+            .await
+            .unwrap();
+    }
+}
+
+#[tokio::test]
+async fn stream_waits_until_receiver_is_ready() {
+    let (one, two) = pair(&TestGroup::new()).await;
+    two.received.is_ready.store(false, Ordering::Release);
+    send_three(&one).await;
+    assert_eq!(two.received.data_count(), 0);
+
+    two.received.is_ready.store(true, Ordering::Release);
+    two.received.until(|received| received.data_count() == 3).await;
+}
+
+#[tokio::test]
+async fn stuck_handler_is_canceled_without_ack_when_stream_ends() {
+    for lost in [Some(NodeId(1)), None] {
+        let (one, two) = pair(&TestGroup::new()).await;
+        two.received.data_permits.forget_permits(Semaphore::MAX_PERMITS);
+        send_three(&one).await;
+
+        match lost {
+            Some(node) => drop(two.links.remove_peer(node)),
+            None => two.links.stop_delivery(),
+        }
+        with_timeout(two.links.drained(lost)).await;
+
+        two.received.data_permits.add_permits(3);
+        assert_eq!(two.received.data_permits.available_permits(), 3, "{lost:?}");
+        assert_eq!(one.links.remove_peer(NodeId(2)).len(), 3, "{lost:?}");
+    }
 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::future::Future;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -37,6 +37,8 @@ pub(crate) struct Received {
     pub(crate) events: Mutex<Vec<LinkEvent>>,
     /// Data is handled only while there are permits.
     pub(crate) data_permits: Arc<Semaphore>,
+    /// Streams start only while this is set.
+    pub(crate) is_ready: AtomicBool,
     /// Names of the threads that ran data connections and handled data.
     pub(crate) threads: Mutex<BTreeSet<String>>,
     data_runtime: Option<Handle>,
@@ -58,6 +60,10 @@ impl Receiver for RecordingReceiver {
     fn on_notification(&self, _from: Origin, _kind: u8, body: Bytes) {
         self.0.notifications.lock().push(body);
         self.0.notify();
+    }
+
+    fn is_ready(&self, _from: NodeId) -> bool {
+        self.0.is_ready.load(Ordering::Acquire)
     }
 
     fn on_data(&self, from: NodeId, body: Bytes) -> BoxFuture<'static, ()> {
@@ -191,6 +197,7 @@ impl TestGroup {
             notifications: Mutex::default(),
             events: Mutex::default(),
             data_permits: Arc::new(Semaphore::new(Semaphore::MAX_PERMITS)),
+            is_ready: AtomicBool::new(true),
             threads: Mutex::default(),
             data_runtime,
             changed: watch::Sender::new(0),

@@ -1,6 +1,16 @@
 //! Delivers cluster events to the router, including the sessions and messages affected by a node failure.
 
-use std::{collections::HashSet, future::Future, panic::AssertUnwindSafe, pin::Pin, sync::Arc, time::Duration};
+use std::{
+    collections::HashSet,
+    future::{Future, poll_fn},
+    panic::AssertUnwindSafe,
+    pin::{Pin, pin},
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
+};
 
 use arc_swap::ArcSwapOption;
 use bytes::Bytes;
@@ -33,6 +43,10 @@ pub struct ClusterEventHandler {
     losses: mpsc::UnboundedSender<NodeLossEvent>,
     /// The current membership, if this node is in a cluster.
     current_membership: ArcSwapOption<Membership>,
+    /// The membership before the current one, until the router starts to rejoin.
+    previous_membership: ArcSwapOption<Membership>,
+    /// The node ID under which the router last joined, or 0.
+    router_node: Arc<AtomicU64>,
     /// Records, for each domain, the one node that is allowed to write its PubSub data.
     pubsub_writers: Arc<Claims<String>>,
 }
@@ -43,12 +57,15 @@ pub struct ClusterEventHandler {
 /// can be unbounded because a failed node adds only one entry, and each link to a peer limits how many undelivered
 /// messages it holds.
 enum NodeLossEvent {
+    /// A lost node's stream has ended. Later events wait until its last frames have been handled.
+    StreamEnded(Arc<Membership>, NodeId),
     /// A node was lost. Carries the messages it never received.
     Node(NodeId, Vec<Bytes>),
     /// Messages that could not be delivered to a node.
     Undelivered(NodeId, Vec<Bytes>),
-    /// Remote sessions that are no longer in the directory, and the IDs of the remaining members.
-    Sessions(Vec<Arc<SessionEntry>>, HashSet<u64>),
+    /// Remote sessions that are no longer in the directory, the IDs of the remaining members, and this node's
+    /// membership at the time.
+    Sessions(Vec<Arc<SessionEntry>>, HashSet<u64>, Option<Arc<Membership>>),
 }
 
 impl ClusterEventHandler {
@@ -74,6 +91,8 @@ impl ClusterEventHandler {
             sessions: Arc::new(caches.directory(tables::SESSIONS, entry::DESCRIPTION, lookups)),
             losses,
             current_membership: ArcSwapOption::empty(),
+            previous_membership: ArcSwapOption::empty(),
+            router_node: Arc::default(),
             pubsub_writers: Arc::new(caches.claims(tables::PUBSUB)),
         })
     }
@@ -123,7 +142,7 @@ impl ClusterEventHandler {
         let ended = |entry: &SessionEntry| !current.contains(&(entry.node, entry.generation));
         let lost = self.router.session_table().take_ended_remote_sessions(ended);
         let nodes = state_machine.members().keys().map(|node| node.0).collect();
-        self.queue_loss(NodeLossEvent::Sessions(lost, nodes));
+        self.queue_loss(NodeLossEvent::Sessions(lost, nodes, self.membership()));
     }
 
     fn apply_change(&self, state_machine: &StateMachine, change: &Change) {
@@ -147,13 +166,50 @@ impl ClusterEventHandler {
     }
 }
 
+/// Joins the router to the cluster, and sets `router_node` as soon as it has installed `peers`.
+///
+/// Inbound frames must wait that long, or the replies to them would be lost with the previous membership. They must not
+/// wait any longer, because the rest of the join depends on the database and on other nodes.
+async fn join(
+    router: &Arc<Router>,
+    peers: ClusterPeers,
+    undelivered: Vec<(NodeId, Vec<Bytes>)>,
+    router_node: &AtomicU64,
+) {
+    if peers.membership.has_ended() {
+        // Do not replace the peers of a later join or leave.
+        for (node, messages) in undelivered {
+            router.on_undelivered(node.0, messages).await;
+        }
+        return;
+    }
+
+    let me = peers.membership.me().0;
+    let undelivered = undelivered.into_iter().map(|(node, messages)| (node.0, messages));
+    let mut joining = pin!(router.join(Arc::new(peers), undelivered.collect()));
+    // Checking between polls also keeps frames out of the cleanup that directly follows the installation.
+    poll_fn(|cx| {
+        let progress = joining.as_mut().poll(cx);
+        if router.cluster_state().peers().me() == me {
+            router_node.store(me, Ordering::Release);
+        }
+        progress
+    })
+    .await;
+}
+
 /// Processes node and session losses in order.
 async fn handle_losses(router: Arc<Router>, mut receiver: mpsc::UnboundedReceiver<NodeLossEvent>) {
     while let Some(loss) = receiver.recv().await {
         match loss {
+            NodeLossEvent::StreamEnded(membership, node) => membership.drained(node).await,
             NodeLossEvent::Node(node, undelivered) => router.on_node_gone(node.0, undelivered).await,
             NodeLossEvent::Undelivered(node, messages) => router.on_undelivered(node.0, messages).await,
-            NodeLossEvent::Sessions(sessions, nodes) => {
+            NodeLossEvent::Sessions(sessions, mut nodes, membership) => {
+                // A node that was admitted while this event was queued is not gone.
+                if let Some(membership) = membership {
+                    nodes.extend(membership.others().into_iter().map(|node| node.0));
+                }
                 router.on_sessions_lost(sessions, |node| !nodes.contains(&node)).await;
             }
         }
@@ -187,16 +243,21 @@ impl ClusterHandler for ClusterEventHandler {
             .log()
             .join(membership.group().id, membership.me().0);
         self.fence_former_members(state_machine);
-        self.current_membership.store(Some(Arc::clone(membership)));
+        let previous = self.current_membership.swap(Some(Arc::clone(membership)));
+        self.previous_membership.store(previous);
         self.replace_remote_sessions(state_machine);
     }
 
     fn publish(&self, membership: Arc<Membership>, undelivered: Vec<(NodeId, Vec<Bytes>)>) -> BoxFuture<()> {
         let router = Arc::clone(&self.router);
         let peers = self.to_peers(&membership);
+        let previous = self.previous_membership.swap(None);
+        let router_node = Arc::clone(&self.router_node);
         let joining = self.runtime.spawn(async move {
-            let undelivered = undelivered.into_iter().map(|(node, messages)| (node.0, messages));
-            router.join(Arc::new(peers), undelivered.collect()).await;
+            if let Some(previous) = previous {
+                previous.all_drained().await;
+            }
+            join(&router, peers, undelivered, &router_node).await;
         });
         Box::pin(async move {
             // If the task panics, the sessions it has already published stay in the directory.
@@ -215,6 +276,9 @@ impl ClusterHandler for ClusterEventHandler {
 
     fn on_node_lost(&self, node: NodeId, undelivered: Vec<Bytes>) {
         self.router.storage().log().fence(node.0);
+        if let Some(membership) = self.membership() {
+            self.queue_loss(NodeLossEvent::StreamEnded(membership, node));
+        }
         self.queue_loss(NodeLossEvent::Node(node, undelivered));
     }
 
@@ -248,14 +312,23 @@ impl ClusterHandler for ClusterEventHandler {
     }
 
     fn on_left(&self, fence: Arc<Fence>) -> BoxFuture<()> {
-        self.current_membership.store(None);
         self.router.storage().log().leave();
+        let membership = self.current_membership.swap(None);
         let router = Arc::clone(&self.router);
-        let leaving = self.runtime.spawn(async move { set_standalone(&router, &fence).await });
+        let leaving = self.runtime.spawn(async move {
+            if let Some(membership) = membership {
+                membership.all_drained().await;
+            }
+            set_standalone(&router, &fence).await;
+        });
         Box::pin(async move {
             // A panic has already been logged.
             let _ = leaving.await;
         })
+    }
+
+    fn is_ready(&self, me: NodeId) -> bool {
+        self.router_node.load(Ordering::Acquire) == me.0
     }
 
     fn on_message(&self, from: NodeId, body: Bytes) -> BoxFuture<()> {
