@@ -1,12 +1,13 @@
 //! Probes discovered socket addresses to learn which node is listening at each.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::stream::{self, StreamExt};
+use futures_util::stream::{FuturesUnordered, StreamExt};
 use tokio::sync::{mpsc, watch};
+use tokio::time::{Instant, sleep_until};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::input::Input;
@@ -32,37 +33,33 @@ pub(super) fn spawn_prober(
     AbortOnDropHandle::new(runtime.spawn(async move {
         let mut nodes_by_address: BTreeMap<SocketAddr, NodeId> = BTreeMap::new();
         let mut last_reported = None;
-        let mut incompatible = BTreeSet::new();
+        let mut incompatible: BTreeSet<SocketAddr> = BTreeSet::new();
+        // Probes complete independently, so that a silent machine does not delay the discovery of the others.
+        let mut probes = FuturesUnordered::new();
+        let mut queue: VecDeque<SocketAddr> = VecDeque::new();
+        // Addresses that are queued or being probed.
+        let mut pending: BTreeSet<SocketAddr> = BTreeSet::new();
+        let mut next_round = Instant::now();
         loop {
-            let addresses = candidates.borrow_and_update().clone();
-            nodes_by_address.retain(|address, _| addresses.contains(address));
-            let is_unconnected = |address: &SocketAddr| {
-                nodes_by_address
-                    .get(address)
-                    .is_none_or(|node| !links.is_up(*node, Purpose::Control))
-            };
-            let unconnected: Vec<SocketAddr> = addresses.iter().copied().filter(is_unconnected).collect();
-            let probe_results: Vec<_> = stream::iter(unconnected)
-                .map(|address| {
-                    let links = &links;
-                    async move { (address, links.probe(address).await) }
-                })
-                .buffer_unordered(MAX_PARALLEL)
-                .collect()
-                .await;
-
-            let already_logged = std::mem::take(&mut incompatible);
-            for (address, result) in probe_results {
-                if let Err(error @ HandshakeError::Rejected(Rejection::Protocol)) = &result {
-                    incompatible.insert(address);
-                    if !already_logged.contains(&address) {
-                        tracing::error!(target: "cluster", %address, %error, "peer runs an incompatible release");
+            if Instant::now() >= next_round {
+                next_round = Instant::now() + RETRY_DELAY;
+                let addresses = candidates.borrow_and_update().clone();
+                nodes_by_address.retain(|address, _| addresses.contains(address));
+                incompatible.retain(|address| addresses.contains(address));
+                for address in addresses {
+                    let is_connected = nodes_by_address
+                        .get(&address)
+                        .is_some_and(|node| links.is_up(*node, Purpose::Control));
+                    if !is_connected && pending.insert(address) {
+                        queue.push_back(address);
                     }
                 }
-                match responding_node(address, result) {
-                    Some(node) => nodes_by_address.insert(address, node),
-                    None => nodes_by_address.remove(&address),
-                };
+            }
+            while probes.len() < MAX_PARALLEL
+                && let Some(address) = queue.pop_front()
+            {
+                let links = Arc::clone(&links);
+                probes.push(async move { (address, links.probe(address).await) });
             }
 
             let mut located = NodeAddresses::new();
@@ -78,8 +75,22 @@ pub(super) fn spawn_prober(
             }
 
             tokio::select! {
-                () = tokio::time::sleep(RETRY_DELAY) => {}
-                Ok(()) = candidates.changed() => {}
+                () = sleep_until(next_round) => {}
+                Ok(()) = candidates.changed() => next_round = Instant::now(),
+                Some((address, result)) = probes.next() => {
+                    pending.remove(&address);
+                    if let Err(error @ HandshakeError::Rejected(Rejection::Protocol)) = &result {
+                        if incompatible.insert(address) {
+                            tracing::error!(target: "cluster", %address, %error, "peer runs an incompatible release");
+                        }
+                    } else {
+                        incompatible.remove(&address);
+                    }
+                    match responding_node(address, result) {
+                        Some(node) => nodes_by_address.insert(address, node),
+                        None => nodes_by_address.remove(&address),
+                    };
+                }
             }
         }
     }))
