@@ -10,7 +10,7 @@
 //! These environment variables scale the tests (defaults in parentheses): `HEARTH_CLUSTER_TOGGLES` (10),
 //! `HEARTH_CLUSTER_PAUSE_SECS` (20), `HEARTH_CLUSTER_BINDS` (200), `HEARTH_CLUSTER_MESSAGES` (5000),
 //! `HEARTH_CLUSTER_AWAY_SECS` (15), `HEARTH_CLUSTER_STARTS` (3), `HEARTH_CLUSTER_FLAP_SECS` (15),
-//! `HEARTH_CLUSTER_CUT_SECS` (15), `HEARTH_CLUSTER_WATCH_SECS` (5), `HEARTH_CLUSTER_FAILOVERS` (2). See `rooms.rs`,
+//! `HEARTH_CLUSTER_WATCH_SECS` (5), `HEARTH_CLUSTER_FAILOVERS` (2). See `rooms.rs`,
 //! `room_actions.rs` and `chaos/` for others.
 //!
 //! `HEARTH_CLUSTER_LOG` sets the nodes' log level (default `info`). A failing test prints the location of their logs.

@@ -14,6 +14,8 @@ pub(crate) const ELECT: u8 = 6;
 pub(crate) const KEYS: u8 = 8;
 /// A [`base::rpc::Request`].
 pub(crate) const RPC: u8 = 9;
+/// Tells a member whose registry heartbeat is overdue that the database works for the sender. One-way, with no body.
+pub(crate) const DATABASE_WORKS: u8 = 10;
 
 #[cfg(test)]
 mod tests {
@@ -26,7 +28,10 @@ mod tests {
 
     #[test]
     fn kinds_and_bodies_match_their_wire_snapshots() {
-        testkit::node_wire::check_bytes("link.kinds", &[LEASE, RAFT, PROPOSE, LEAVE, ELECT, KEYS, RPC]);
+        testkit::node_wire::check_bytes(
+            "link.kinds",
+            &[LEASE, RAFT, PROPOSE, LEAVE, ELECT, KEYS, RPC, DATABASE_WORKS],
+        );
         testkit::node_wire::check::<Message>("link.lease");
         testkit::node_wire::check::<Batch>("link.proposal");
         testkit::node_wire::check::<(u64, Vec<Outcome>)>("link.proposal-result");

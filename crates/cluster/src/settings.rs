@@ -50,7 +50,7 @@ pub struct Settings {
     /// A node that loses contact with the cluster is fenced: it stops serving its clients. It keeps them connected for
     /// this long in case it can rejoin, and then sends them to another node.
     #[property("cluster.fence_grace_secs", "Grace period for a fenced node", range = 0..=600)]
-    #[default(10)]
+    #[default(60)]
     pub fence_grace_secs: u32,
     /// A fenced node skips the rest of its grace period as soon as it knows that the cluster is continuing without it
     /// and that it cannot rejoin.

@@ -22,6 +22,7 @@ use super::incarnation::Incarnation;
 use super::input::{Input, PendingOperations};
 use super::keys::SharedKeys;
 use super::registry_view::{RegistryView, server_id, to_lease_row};
+use super::withdrawal::DatabaseAccess;
 use crate::events::Events;
 use crate::lease::{Lease, Message, Micros, NEVER, SECOND, ServerId, Settings as LeaseSettings};
 use crate::link::{LinkEvent, Port, ProcessKey, Purpose, ServerKeys};
@@ -76,6 +77,7 @@ pub(super) struct Driver {
     /// Whether the fence was open at its last update. Used to detect that this node has just been fenced.
     pub(super) was_active: bool,
     pub(super) exclusion: ExclusionDetector,
+    pub(super) database: DatabaseAccess,
     /// Whether the rest of the server treats this node as a member. Stays `true` while the node is cut off from its
     /// group.
     pub(super) has_joined: bool,
@@ -175,6 +177,7 @@ impl Driver {
             last_expiry_at: NEVER,
             was_active: false,
             exclusion: ExclusionDetector::default(),
+            database: DatabaseAccess::default(),
             has_joined: false,
             stop: None,
         };
@@ -237,7 +240,12 @@ impl Driver {
             }
             Input::EntriesPublished(incarnation) if me == Some(incarnation) => self.on_published(),
             Input::RowRead(started_at, row, servers) => self.on_row_read(started_at, row, &servers, now),
-            Input::RowReadFailed => self.pending.is_reading = false,
+            Input::RowReadFailed => {
+                self.pending.is_reading = false;
+                self.database.record_failure(now);
+            }
+            Input::PeerReachesDatabase(incarnation) if me == Some(incarnation) => self.withdraw_if_cut_off(now),
+            Input::Withdrawn(incarnation) if me == Some(incarnation) && !self.pending.is_leaving => self.lease.leave(),
             Input::TakeoverSucceeded(node_id, group, sent_at) => {
                 self.pending.is_taking_over = false;
                 self.on_takeover(node_id, group, sent_at, now).await;
@@ -273,6 +281,8 @@ impl Driver {
             | Input::PeersLocated(..)
             | Input::RenewalFinished(..)
             | Input::ListMemberFinished(..)
+            | Input::PeerReachesDatabase(_)
+            | Input::Withdrawn(_)
             | Input::EntriesPublished(_) => {}
         }
     }
@@ -285,6 +295,8 @@ impl Driver {
         }
         self.lease.on_servers(self.registry_view.registered_servers());
         self.lease.on_row(&to_lease_row(&stored_row), started_at, now);
+        self.database.record_read(stored_row.lease_remaining_millis > 0, now);
+        self.notify_cut_off_members(servers, now);
         self.row = Some(stored_row);
     }
 

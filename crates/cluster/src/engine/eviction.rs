@@ -11,6 +11,8 @@ use crate::lease::{Micros, NEVER, SECOND, ServerId};
 
 /// A member that is silent for this long counts as unreachable. A healthy link carries a message every second.
 const SILENCE_THRESHOLD: Micros = 3 * SECOND;
+/// Time for which the evidence must persist. It lets this node connect to a group that a peer has only just formed.
+const JOIN_ALLOWANCE: Micros = 5 * SECOND;
 /// A gap this long between ticks means that the process was paused.
 const PAUSE_THRESHOLD: Micros = SECOND;
 
@@ -24,6 +26,8 @@ pub(super) struct ExclusionDetector {
     resumed_at: Micros,
     /// Whether a peer has reported that this node was declared dead.
     pub(super) is_declared_dead: bool,
+    /// Since when this node has appeared to be excluded, without interruption.
+    suspected_since: Option<Micros>,
     /// Whether the handler has already been notified of the current exclusion.
     is_reported: bool,
 }
@@ -35,6 +39,7 @@ impl Default for ExclusionDetector {
             last_tick: NEVER,
             resumed_at: NEVER,
             is_declared_dead: false,
+            suspected_since: None,
             is_reported: false,
         }
     }
@@ -62,24 +67,48 @@ impl Driver {
         if self.fence.is_open() {
             // This node is not fenced, so any earlier exclusion is over.
             state.is_declared_dead = false;
+            state.suspected_since = None;
             state.is_reported = false;
             return;
         }
         if !self.has_joined || state.is_reported {
             return;
         }
-        let Some(row) = &self.row else {
+        if !self.appears_excluded(now) {
+            self.exclusion.suspected_since = None;
             return;
+        }
+
+        let since = *self.exclusion.suspected_since.get_or_insert(now);
+        if now - since >= JOIN_ALLOWANCE {
+            tracing::warn!(target: "cluster", "this node cannot reach some members; the cluster is continuing without it");
+            self.report_exclusion();
+        }
+    }
+
+    /// Returns `true` if a group is serving without this node, and one of its live members is unreachable.
+    fn appears_excluded(&self, now: Micros) -> bool {
+        let Some(row) = &self.row else {
+            return false;
+        };
+        let state = &self.exclusion;
+        let is_listed = |server: ServerId| row.members.iter().any(|member| member.server == server.0);
+        let has_moved_on = if self.database.has_recent_read(now) {
+            row.lease_remaining_millis > 0 && (state.is_declared_dead || !is_listed(self.server))
+        } else {
+            state.is_declared_dead
         };
 
-        let mut members = row.members.iter().map(|member| ServerId(member.server));
-        // According to the database, the cluster holds a valid lease and this node is not one of its members.
-        let is_unlisted = row.lease_remaining_millis > 0 && members.clone().all(|server| server != self.server);
-        let is_partitioned = members.any(|server| server != self.server && state.is_unreachable(server, now));
-        if (state.is_declared_dead || is_unlisted) && is_partitioned {
-            state.is_reported = true;
-            tracing::warn!(target: "cluster", "this node cannot reach some members; the cluster is continuing without it");
-            self.services.handler.on_excluded();
-        }
+        // A failed member stays listed for a while, but does not keep this node from joining.
+        let registry = &self.registry_view;
+        let mut live_members = registry.members().filter_map(|(node, _)| registry.server(node));
+        has_moved_on
+            && live_members
+                .any(|server| server != self.server && is_listed(server) && state.is_unreachable(server, now))
+    }
+
+    pub(super) fn report_exclusion(&mut self) {
+        self.exclusion.is_reported = true;
+        self.services.handler.on_excluded();
     }
 }

@@ -60,8 +60,8 @@ pub trait ClusterHandler: Send + Sync + 'static {
     /// Called when this node is fenced. It must not serve clients until its [`Fence`] reopens.
     fn on_fenced(&self);
 
-    /// Called when the cluster has continued without this fenced node, which cannot rejoin because some members are
-    /// unreachable.
+    /// Called when the cluster has continued without this fenced node, which cannot rejoin because some members or
+    /// the database are unreachable.
     fn on_excluded(&self) {}
 
     /// Called when this node leaves the cluster. It may then run standalone while `fence` is open. The fence may close

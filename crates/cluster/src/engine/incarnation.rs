@@ -36,6 +36,8 @@ pub(super) struct Incarnation {
     pub(super) membership: Option<Arc<Membership>>,
     /// Whether this node has finished publishing its entries after joining.
     pub(super) is_published: bool,
+    /// Whether this node is leaving for lack of database access. If so, this incarnation stays fenced.
+    pub(super) is_withdrawing: bool,
     proposer: Option<Arc<Proposer>>,
     active_membership: Arc<ActiveMembership>,
     /// The Raft instance, shared with the link handler.
@@ -122,7 +124,10 @@ impl Driver {
                 self.lease = self.lease.next_incarnation(node_id, now);
             }
             Some(_) => {}
-            None => self.pending.next_allocation_at = now + SECOND,
+            None => {
+                self.database.record_failure(now);
+                self.pending.next_allocation_at = now + SECOND;
+            }
         }
     }
 
@@ -187,6 +192,7 @@ impl Driver {
             consensus: None,
             membership: None,
             is_published: false,
+            is_withdrawing: false,
             proposer: None,
             active_membership: Arc::default(),
             shared_consensus,

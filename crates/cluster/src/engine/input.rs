@@ -34,6 +34,10 @@ pub(super) enum Input {
     /// database.
     RowRead(Micros, ClusterRow, Vec<RegisteredNode>),
     RowReadFailed,
+    /// A peer reports that it has had uninterrupted database access while this node's heartbeat was overdue.
+    PeerReachesDatabase(NodeId),
+    /// This node has finished withdrawing from its group for lack of database access.
+    Withdrawn(NodeId),
     /// An attempt to renew the group's lease finished. The flag indicates whether the cluster row still belongs to the
     /// group.
     RenewalFinished(NodeId, Group, bool, Micros),

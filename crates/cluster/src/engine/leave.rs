@@ -128,7 +128,7 @@ fn is_last_member(consensus: &Consensus) -> bool {
 
 /// Notifies the leader that this node is leaving, first handing over leadership if necessary. Returns `false` on
 /// timeout.
-async fn notify_leader(consensus: &Consensus, links: &Links) -> bool {
+pub(super) async fn notify_leader(consensus: &Consensus, links: &Links) -> bool {
     let me = links.node();
     let deadline = Instant::now() + NOTIFY_TIMEOUT;
     while Instant::now() < deadline {

@@ -138,6 +138,9 @@ impl Receiver for LinkHandler {
         {
             self.send_input(Input::LeaseMessage(self.me, from.node, message));
         }
+        if kind == message_kind::DATABASE_WORKS {
+            self.send_input(Input::PeerReachesDatabase(self.me));
+        }
         if kind == message_kind::KEYS
             && let Ok(keys) = postcard::from_bytes(&body)
         {

@@ -10,6 +10,7 @@
 //! - `cluster`, `membership`, `handler` and `fence` form the public interface.
 //! - `driver` runs the event loop, with the help of `input`, `effects`, `ticks` and `status`.
 //! - `incarnation` and `leave` join and leave a group.
+//! - `eviction` and `withdrawal` send clients elsewhere when this node is cut off from its peers or the database.
 //! - `proposer` submits commands to the Raft leader.
 //! - `prober` and `registry_view` track peers and their socket addresses.
 //! - `heartbeat` maintains this node's row in the server registry.
@@ -35,6 +36,7 @@ mod registry_view;
 mod status;
 mod streams;
 mod ticks;
+mod withdrawal;
 
 pub use cluster::{Cluster, ClusterStatus, MemberInfo, MemberStatus, Options, StartError};
 pub use fence::Fence;

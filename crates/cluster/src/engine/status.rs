@@ -6,7 +6,8 @@ use storage::HeartbeatState;
 use super::cluster::{ClusterStatus, MemberInfo, MemberStatus};
 use super::driver::Driver;
 use super::heartbeat::Registration;
-use crate::lease::Micros;
+use super::registry_view::to_lease_row;
+use crate::lease::{Micros, SECOND};
 
 impl Driver {
     /// Returns `true` during the grace period after clustering is enabled, in which a previously standalone node keeps
@@ -24,7 +25,7 @@ impl Driver {
         let incarnation = self
             .incarnation
             .as_ref()
-            .filter(|incarnation| incarnation.membership.is_some());
+            .filter(|incarnation| incarnation.membership.is_some() && !incarnation.is_withdrawing);
         match incarnation {
             Some(incarnation) if incarnation.is_published || self.is_in_standalone_grace(now) => {
                 let until = self.lease.active_until(now);
@@ -59,7 +60,7 @@ impl Driver {
         let is_member = self
             .incarnation
             .as_ref()
-            .is_some_and(|incarnation| incarnation.membership.is_some());
+            .is_some_and(|incarnation| incarnation.membership.is_some() && !incarnation.is_withdrawing);
         match (self.should_be_member(), is_member) {
             _ if self.pending.is_leaving => MemberStatus::Leaving,
             (false, _) => MemberStatus::Standalone,
@@ -79,16 +80,45 @@ impl Driver {
         })
     }
 
+    /// Explains why this node can neither form nor join a cluster, and what an administrator can do about it.
+    fn waiting_message(&self, member_status: MemberStatus, now: Micros) -> Option<String> {
+        if !matches!(member_status, MemberStatus::Joining | MemberStatus::Fenced) {
+            return None;
+        }
+        if self.database.is_cut_off() {
+            let message = "this node cannot reach the database; restore the connection, or promote the standby if the \
+                           primary has failed";
+            return Some(message.to_owned());
+        }
+
+        let wait = self.lease.registration_wait(&to_lease_row(self.row.as_ref()?), now)?;
+        let minutes = wait / (60 * SECOND) + 1;
+        Some(format!(
+            "waiting up to {minutes} min to form a cluster, because this node registered recently and an unreachable \
+             node could still be serving without knowing about it; start the missing nodes, or make sure that they \
+             are powered off and run `hearth cluster remove NODE` for each"
+        ))
+    }
+
     /// Publishes the current status to the registry and to watchers.
     pub(super) fn publish_status(&mut self, now: Micros) {
         let member_status = self.member_status(now);
+        let mut problem = self.rejection_message(member_status).or_else(|| self.problem.clone());
+        if problem.is_none() {
+            problem = self.waiting_message(member_status, now);
+            let is_new = self.status.borrow().problem != problem;
+            if is_new && let Some(problem) = &problem {
+                tracing::warn!(target: "cluster", problem, "this node is not serving clients");
+            }
+        }
+
         let mut status = ClusterStatus {
             member_status,
             node: self.lease.me(),
             group: None,
             leader: None,
             members: Vec::new(),
-            problem: self.rejection_message(member_status).or_else(|| self.problem.clone()),
+            problem,
             addresses: self
                 .incarnation
                 .as_ref()

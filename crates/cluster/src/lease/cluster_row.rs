@@ -153,12 +153,8 @@ impl Lease {
     /// An expired lease is revived only if an intervening takeover can be ruled out, because the group created by a
     /// lost takeover stays active until its own lease expires.
     pub(super) fn apply_renewal(&mut self, sent_at: Micros, now: Micros) {
-        let Some(group) = self.group() else { return };
         let until = sent_at + self.usable_group_lease();
-        let is_steady =
-            self.row_watch
-                .has_shown_group_for(group, now, self.settings.watch_time, self.settings.max_read_gap);
-        let may_revive = is_steady || self.has_bug(Bug::IgnoreLostTakeover);
+        let may_revive = self.has_watched_own_group(now) || self.has_bug(Bug::IgnoreLostTakeover);
         let watch_time = self.settings.watch_time;
         let gap = self.settings.max_renewal_gap;
         let Some(leadership) = &mut self.leadership else { return };
@@ -167,6 +163,25 @@ impl Lease {
             leadership.database_lease_until = leadership.database_lease_until.max(until);
             self.row_watch.renewed_at = self.row_watch.renewed_at.max(sent_at);
         }
+    }
+
+    /// Returns `true` if the row has shown this node's group for long enough to rule out a lost takeover.
+    pub(super) fn has_watched_own_group(&self, now: Micros) -> bool {
+        self.group().is_some_and(|group| {
+            self.row_watch
+                .has_shown_group_for(group, now, self.settings.watch_time, self.settings.max_read_gap)
+        })
+    }
+
+    /// Returns the remaining wait if `row` is abandoned, but this server registered too recently to take over (rule 3).
+    pub(crate) fn registration_wait(&self, row: &Row, now: Micros) -> Option<Micros> {
+        let is_abandoned = row.is_expired
+            && !row.is_released
+            && self
+                .row_watch
+                .is_unchanged_for(row.group?, now, self.settings.watch_time);
+        let must_wait = now < self.unknown_to_group_until && !self.is_member_of(row);
+        (is_abandoned && must_wait).then_some(self.unknown_to_group_until - now)
     }
 
     pub(super) fn on_join(&mut self, from: NodeId, server: ServerId, now: Micros) {

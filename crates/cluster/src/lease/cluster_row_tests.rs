@@ -4,11 +4,11 @@
 //! also allow for a *lost group*: one that is still running although a database failover discarded its takeover. See
 //! `cluster_row.rs`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::lease::{
-    DepartedNodes, Effect, Lease, Message, Micros, NEVER, ProbeResult, RaftView, Row, SECOND, ServerId, Settings,
-    TakeoverReason,
+    DepartedNodes, Effect, Lease, LeaseRequest, Message, Micros, NEVER, ProbeResult, RaftView, Row, SECOND, ServerId,
+    Settings, TakeoverReason,
 };
 use crate::{Group, NodeId};
 
@@ -260,4 +260,45 @@ fn late_takeover_result_is_ignored() {
     };
     check(5 * SECOND, true);
     check(5 * SECOND + 1, false);
+}
+
+#[test]
+fn leader_that_revives_its_lease_expels_only_silent_members() {
+    let members: BTreeMap<_, _> = (1..=3).map(|id| (NodeId(id), ServerId(id))).collect();
+    let mut lease = Lease::new(NodeId(1), ServerId(1), 0, Settings::default(), 0);
+    lease.on_servers(members.values().copied());
+    let mut expelled = BTreeSet::new();
+    let mut now = 0;
+    for number in 1..=60 {
+        now += SECOND / 2;
+        let view = RaftView {
+            group: GROUP,
+            term: 1,
+            leader: Some(NodeId(1)),
+            members: members.clone(),
+            voters: members.keys().copied().collect(),
+            quorum_acked_at: now,
+            departed: DepartedNodes::default(),
+        };
+        lease.on_raft(view, now);
+        let request = LeaseRequest {
+            number,
+            newest_grant: number - 1,
+            grant_before_renewal: 0,
+            unreachable_peers: BTreeSet::new(),
+        };
+        lease.on_message(NodeId(2), Message::Request(request), now);
+        // The database is unreachable at first.
+        if now > 15 * SECOND {
+            lease.on_renewed(GROUP, true, now, now);
+        }
+        lease.tick(now);
+        for effect in lease.take_effects() {
+            if let Effect::DeclareDead(node) = effect {
+                expelled.insert(node);
+            }
+        }
+    }
+    assert!(lease.is_active(now));
+    assert_eq!(expelled, BTreeSet::from([NodeId(3)]));
 }

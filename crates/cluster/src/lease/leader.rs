@@ -260,7 +260,12 @@ impl Lease {
     }
 
     fn renew(&mut self, now: Micros) {
-        let interval = self.settings.renew_interval;
+        // The whole group is waiting for the renewal that revives its lease.
+        let interval = if !self.is_active(now) && self.has_watched_own_group(now) {
+            self.settings.request_interval
+        } else {
+            self.settings.renew_interval
+        };
         let (Some(view), Some(leadership)) = (&self.view, &mut self.leadership) else {
             return;
         };
@@ -286,7 +291,9 @@ impl Lease {
         let counts_from_issue = !self.has_bug(Bug::DeadAfterConfirmation);
         let is_expired = |grants: &MemberGrants| {
             let last = if counts_from_issue {
-                grants.issued_at
+                // While the group lease is expired, members confirm zero-length grants. These must count, or the leader
+                // would declare every member dead as soon as it revived the lease.
+                grants.issued_at.max(grants.confirmed_issue_time)
             } else {
                 grants.confirmed_issue_time
             };

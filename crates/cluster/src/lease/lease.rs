@@ -291,7 +291,8 @@ impl Lease {
         cfg!(feature = "planted-bugs") && self.bugs.contains(&bug)
     }
 
-    pub(super) fn leave(&mut self) {
+    /// Ends this incarnation.
+    pub(crate) fn leave(&mut self) {
         self.has_left = true;
         self.effects.clear();
         self.effects.push(Effect::Leave);
