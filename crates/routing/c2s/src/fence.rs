@@ -4,7 +4,7 @@
 //! over its sessions. Until the fence is lifted, a stream must therefore neither write output nor process
 //! input, even input that it has already read.
 
-use std::{future::poll_fn, sync::Arc};
+use std::{future::poll_fn, sync::Arc, time::Duration};
 
 use router::{InboxEvent, Session};
 
@@ -22,4 +22,16 @@ pub(crate) async fn wait_until_unfenced(server: &Arc<Server>, session: &Session)
     // Polling `closed` may have consumed inbox notifications, so signal the inbox again.
     session.inbox.notify();
     is_active
+}
+
+/// Waits for a resumption window to expire. Clients cannot resume on a fenced node, so a window that would expire then
+/// starts over when the fence is lifted.
+pub(crate) async fn resumption_window(server: &Server, window: Duration) {
+    loop {
+        tokio::time::sleep(window).await;
+        if server.router.is_active() {
+            return;
+        }
+        Box::pin(server.router.wait_until_active()).await;
+    }
 }

@@ -210,7 +210,11 @@ async fn wait_for_resume(server: &Server, bound: &mut BoundStream) -> Option<Res
             bound.buffer_outgoing(settings.max_held_presences);
         }
     };
-    tokio::time::timeout(timeout, next_request).await.ok().flatten()
+    tokio::select! {
+        biased;
+        resume_request = next_request => resume_request,
+        () = crate::fence::resumption_window(server, timeout) => None,
+    }
 }
 
 /// A resumed stream and the `<resumed/>` element to send to its client.

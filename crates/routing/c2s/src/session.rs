@@ -202,6 +202,7 @@ impl ConnectedStream {
                     if !is_active {
                         return Disconnect::Fenced;
                     }
+                    self.timers.restart_timeouts();
                     Ok(None)
                 }
                 Event::Timer(event) => self.handle_timer(event),

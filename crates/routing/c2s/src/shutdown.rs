@@ -37,6 +37,7 @@ impl Server {
         // Set this before canceling, so that streams that disconnect from now on remain resumable.
         self.is_handing_over.store(handover_secs > 0, Ordering::Release);
         self.stopping.cancel();
+        self.router.membership().abandon_sessions();
         // Sessions that are already hibernating are unlikely to resume soon, so move them first.
         let _ = timeout_at(deadline, self.router.hibernation().hand_over_hibernated()).await;
         if handover_secs > 0 {

@@ -4,7 +4,7 @@
 //! session disconnects or ends, its unacknowledged rows are *released* (see `in_flight`). They can then be *replayed*,
 //! that is, delivered from the log to the account's other sessions.
 
-use std::{collections::VecDeque, sync::Arc, time::Duration};
+use std::{collections::VecDeque, sync::Arc};
 
 use protocol::{Condition, Kind, Stanza};
 
@@ -13,13 +13,10 @@ use crate::{
     inbox::{self, RemainingMessages},
     message_rules::should_store,
     peers::frame::MessageOutcome,
-    resync::REVOKED_FLAG,
 };
 
 /// Number of undelivered stanzas to reroute before yielding to other tasks.
 const REROUTE_BATCH_SIZE: usize = 32;
-/// Maximum time that session teardown waits for this node to rejoin its cluster.
-const REJOIN_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Router {
     /// Handles a lost connection for a session that may still be resumed. Until then, other clients may also receive
@@ -40,29 +37,21 @@ impl Router {
 
     /// Ends a session: notifies features and peers, releases the resource, and gives undelivered messages back to the
     /// log. Called once, by the session's own task.
+    ///
+    /// On a fenced node, this returns immediately and the teardown runs once the node is active again.
     pub async fn end(self: &Arc<Self>, session: &Arc<Session>, undelivered: VecDeque<Delivery>) {
-        if !self.is_active() && (session.has_flag(REVOKED_FLAG) || self.cluster_state().is_resyncing()) {
-            // Wait for this node to rejoin its cluster. Other local sessions stay open during a rejoin and need this
-            // session's unavailable presence, which the node cannot send while it is inactive.
-            let _ = Box::pin(tokio::time::timeout(REJOIN_TIMEOUT, self.wait_until_active())).await;
-        }
+        session.inbox.set_ending();
         if self.is_active() {
-            session.inbox.set_ending();
             // Teardown must not overtake the client's last stanzas.
             session.stanzas_handled().await;
+        }
+        if !self.is_active() {
+            return end_when_active(self.clone(), session.clone(), undelivered);
         }
 
         let account = &session.account;
         let undelivered = undelivered.into_iter().map(InboxEntry::Stanza);
         let mut queued: VecDeque<_> = undelivered.chain(session.inbox.close_and_take()).collect();
-        if !self.is_active() {
-            // A fenced node only cleans up locally. Its peers have already announced the session's end and are
-            // responsible for its undelivered messages.
-            account.in_flight().end_session(session.generation);
-            self.directory().remove(session);
-            session.set_ended();
-            return;
-        }
 
         // Make sure that other sessions receive the undelivered messages before newer ones.
         let is_replay_due = session.inbox.remaining() != RemainingMessages::Nothing;
@@ -134,4 +123,22 @@ impl Router {
             _ => {}
         }
     }
+}
+
+/// Defers a session's teardown while this node is fenced. The other local sessions stay open and need its unavailable
+/// presence, and so do the peers unless they declare this node dead.
+fn end_when_active(router: Arc<Router>, session: Arc<Session>, undelivered: VecDeque<Delivery>) {
+    tokio::spawn(async move {
+        let has_recovered = router.membership().wait_for_recovery().await;
+        // If the full JID is now bound on a peer, an announcement would be attributed to that session.
+        if has_recovered && router.session_table().find_remote(&session.jid).is_none() {
+            return Box::pin(router.end(&session, undelivered)).await;
+        }
+
+        // Only clean up locally. The peers announce the session's end and are responsible for its undelivered messages.
+        drop(session.inbox.close_and_take());
+        session.account.in_flight().end_session(session.generation);
+        router.directory().remove(&session);
+        session.set_ended();
+    });
 }

@@ -142,6 +142,20 @@ impl StreamTimers {
         }
     }
 
+    /// Restarts the running timeouts after a period in which this end neither read nor wrote.
+    pub fn restart_timeouts(&mut self) {
+        let now = Instant::now();
+        let running = [
+            &mut self.pinged_at,
+            &mut self.write_blocked_since,
+            &mut self.overflowing_since,
+            &mut self.element_since,
+        ];
+        for since in running.into_iter().flatten() {
+            *since = now;
+        }
+    }
+
     /// Clears the write timeout after the output has been flushed.
     pub fn record_flushed(&mut self) {
         self.write_blocked_since = None;

@@ -150,6 +150,8 @@ impl Session {
             self.handle_requests(cx, now);
             // Do this after adding new requests, so that a waker is registered for each of them.
             self.window.prune_closed(now, |reply| reply.poll_closed(cx).is_ready());
+            // A stream that is not reading, as on a fenced node, must not make its client look inactive.
+            self.window.keep_alive_if_waiting(now, Reply::is_closed);
             self.deliver(cx, now);
             while self.window.is_response_due(now) {
                 self.respond(&[], now);

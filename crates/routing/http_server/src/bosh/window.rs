@@ -273,6 +273,14 @@ impl<R> Window<R> {
         }
     }
 
+    /// Restarts the inactivity timeout if the next request in sequence is connected and waiting to be handled.
+    pub(super) fn keep_alive_if_waiting(&mut self, now: Instant, is_closed: impl FnOnce(&R) -> bool) {
+        let next = self.pending.get(&(self.last_handled_rid + 1));
+        if next.is_some_and(|next| !is_closed(&next.reply)) {
+            self.last_contact = now;
+        }
+    }
+
     /// Returns whether the oldest held request is still connected and can carry payloads.
     pub(super) fn can_respond(&self) -> bool {
         self.held.front().is_some_and(|held| held.reply.is_some())

@@ -38,6 +38,11 @@ impl Inbox {
         }
     }
 
+    /// Returns whether the session's teardown has been requested.
+    pub(crate) fn is_ending(&self) -> bool {
+        self.state.lock().is_ending
+    }
+
     /// Unblocks all callers of [`Self::until_half_empty`], because the inbox will no longer be read.
     pub(crate) fn set_ending(&self) {
         self.state.lock().is_ending = true;

@@ -16,6 +16,7 @@ use bytes::Bytes;
 use futures_util::stream::{self, StreamExt};
 use protocol::{Jid, StreamCondition, StreamError};
 use storage::{LogId, Storage, StorageError};
+use tokio::sync::watch;
 
 use super::{
     Peers, PublishError, SessionEntry, frame::MessageOutcome, requests::displaced_error,
@@ -131,6 +132,10 @@ impl Router {
         //
         // This must happen in one step and before new rows are sent, or messages could be reordered or duplicated.
         let released = self.forwarder.release_rows_of_nodes(|_| true);
+        if self.membership.check_accepting_clients().is_err() {
+            // All local sessions were closed, and the peers treat those of the previous ID as lost.
+            self.membership.abandon_sessions();
+        }
         // An active standalone node is up to date. Any other node may have been paused or cut off.
         let is_up_to_date = self.cluster_state().is_standalone() && self.is_active();
         let fence = (!is_up_to_date).then(|| self.cluster_state().fence_for_resync());
@@ -143,7 +148,7 @@ impl Router {
         }
 
         let mut sessions = self.directory().all();
-        sessions.retain(|session| !session.has_flag(REVOKED_FLAG));
+        sessions.retain(|session| !session.has_flag(REVOKED_FLAG) && !session.inbox.is_ending());
         stream::iter(sessions)
             .for_each_concurrent(CONCURRENT_PUBLISHES, |session| async move {
                 match self.membership.republish(&session, epoch).await {
@@ -200,6 +205,8 @@ pub struct Membership {
     device_hooks: Arc<dyn DeviceHooks>,
     /// Whether this node has disconnected its clients because it is fenced.
     is_rejecting_clients: AtomicBool,
+    /// See [`Membership::abandon_sessions`].
+    is_abandoning: watch::Sender<bool>,
 }
 
 impl Membership {
@@ -211,6 +218,7 @@ impl Membership {
             resync: core.resync.clone(),
             device_hooks: device_hooks.clone(),
             is_rejecting_clients: AtomicBool::new(false),
+            is_abandoning: watch::Sender::new(false),
         }
     }
 
@@ -233,7 +241,24 @@ impl Membership {
         tokio::spawn(async move {
             router.wait_until_active().await;
             router.membership.is_rejecting_clients.store(false, Ordering::Release);
+            router.membership.is_abandoning.send_replace(false);
         });
+    }
+
+    /// Leaves it to the peers to announce the sessions that end while this node is fenced. Call this when all sessions
+    /// are being closed and this node will not serve again under its current ID.
+    pub fn abandon_sessions(&self) {
+        self.is_abandoning.send_replace(true);
+    }
+
+    /// Waits until this node is active. Returns `false` if it abandons its sessions first.
+    pub(crate) async fn wait_for_recovery(&self) -> bool {
+        let mut is_abandoning = self.is_abandoning.subscribe();
+        tokio::select! {
+            biased;
+            _ = is_abandoning.wait_for(|is_abandoning| *is_abandoning) => false,
+            () = self.cluster_state.wait_until_active() => true,
+        }
     }
 
     /// Checks that this node is accepting new clients.

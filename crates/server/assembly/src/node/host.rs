@@ -306,8 +306,10 @@ impl ClusterHandler for ClusterEventHandler {
     fn on_excluded(&self) {
         if self.settings.borrow().disconnect_clients_early {
             let router = Arc::clone(&self.router);
-            self.runtime
-                .spawn(async move { router.membership().disconnect_clients(&router) });
+            self.runtime.spawn(async move {
+                router.membership().abandon_sessions();
+                router.membership().disconnect_clients(&router);
+            });
         }
     }
 

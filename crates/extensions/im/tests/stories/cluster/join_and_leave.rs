@@ -139,3 +139,29 @@ async fn fenced_node_closes_streams_after_grace_period() {
         assert_eq!(romeo.close_error().is_none(), recovers);
     }
 }
+
+#[tokio::test]
+async fn session_that_ends_while_fenced_is_announced_after_recovery() {
+    for watcher_node in [1, 2] {
+        let cluster = ClusterHarness::open(2).await;
+        cluster
+            .harness(1)
+            .make_contacts("romeo@localhost", "juliet@localhost")
+            .await;
+        let mut juliet = cluster.harness(watcher_node).online("juliet@localhost/balcony").await;
+        cluster.settle().await;
+        let romeo = cluster.harness(1).online("romeo@localhost/orchard").await;
+        cluster.settle().await;
+        juliet.skips();
+        let session = romeo.session.clone();
+
+        cluster.fence(1, true);
+        romeo.leaves().await;
+        juliet.receives_nothing();
+
+        cluster.fence(1, false);
+        session.ended().await;
+        cluster.settle().await;
+        juliet.receives("<presence type='unavailable' from='romeo@localhost/orchard' to='juliet@localhost'/>");
+    }
+}
