@@ -21,6 +21,8 @@ const PROPAGATION_TIME: Duration = Duration::from_secs(5);
 const KILL_TIME: Duration = Duration::from_millis(100);
 /// Upper bound on a lease, with a margin for data in transit.
 const LEASE_TIME: Duration = Duration::from_secs(6);
+/// Time allowed for a fenced cluster to find the database again and revive its lease.
+const REVIVAL_TIME: Duration = Duration::from_secs(12);
 
 #[derive(Default)]
 pub(super) struct Index<'a> {
@@ -202,6 +204,18 @@ impl<'a> Index<'a> {
         self.outages
             .iter()
             .any(|outage| outage.start + KILL_TIME < interval.start && interval.end < outage.end)
+    }
+
+    /// Returns whether the lease rules may fence every node at `at`, because one was silent during a database outage.
+    pub(super) fn may_all_be_fenced(&self, at: Duration) -> bool {
+        let mut outages = self.faults.iter().filter(|(fault, _)| fault.stops_database());
+        outages.any(|(_, outage)| {
+            self.faults.iter().any(|(fault, silence)| {
+                let onset = outage.start.max(silence.start);
+                let overlaps = onset < outage.end.min(silence.end);
+                fault.silences_node() && overlaps && (onset..outage.end + REVIVAL_TIME).contains(&at)
+            })
+        })
     }
 
     /// Returns whether `node` has been isolated for so long that its lease must have expired.

@@ -523,6 +523,9 @@ impl Checker<'_> {
                 Event::Disconnected(.., reason) | Event::LoginFailed(.., reason) if reason.starts_with("invalid ") => {
                     self.report(Anomaly::ProtocolError, *at, format!("{event:?}"));
                 }
+                // The client gave up on a node that was holding its stream but was not allowed to write to it.
+                Event::Disconnected(.., reason)
+                    if reason == crate::client::READ_TIMEOUT_REASON && index.may_all_be_fenced(*at) => {}
                 Event::Disconnected(device, node, _) => {
                     let faults = index.recent_faults(*at);
                     let is_revoked = index

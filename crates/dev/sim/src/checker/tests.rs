@@ -411,6 +411,22 @@ fn healthy_node_may_disconnect_only_without_quorum() {
 }
 
 #[test]
+fn client_may_give_up_only_while_a_zone_loss_fences_its_node() {
+    for (fault, at, reason, expected) in [
+        (Fault::Pause(2), 20, "connection closed", &[UnexplainedDisconnect][..]),
+        (Fault::Pause(2), 20, "read timeout", &[]),
+        (Fault::Pause(2), 28, "read timeout", &[UnexplainedDisconnect]),
+        (Fault::Crash(2), 20, "read timeout", &[UnexplainedDisconnect]),
+    ] {
+        Script::default()
+            .fault(fault, 5, 15)
+            .fault(Fault::DatabaseFailover, 5, 15)
+            .at(at, Event::Disconnected(phone(Dave), 1, reason.into()))
+            .expect(expected);
+    }
+}
+
+#[test]
 fn asynchronous_failover_excuses_only_messages_committed_during_the_lag() {
     for (sent_at, expected) in [(4, &[LostMessage][..]), (7, &[]), (11, &[LostMessage])] {
         Script::default()

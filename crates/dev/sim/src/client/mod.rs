@@ -31,6 +31,8 @@ const LOGIN_TIMEOUT: Duration = Duration::from_secs(5);
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// Longer than any `Fault::Pause`, so that the client never gives up on a node that is merely suspended.
 const READ_TIMEOUT: Duration = Duration::from_secs(25);
+/// The disconnect reason of a client that gave up on a silent node.
+pub(crate) const READ_TIMEOUT_REASON: &str = "read timeout";
 /// Mean number of ticks that a phone spends online or offline before switching.
 const PHONE_TICKS: u32 = 50;
 
@@ -152,7 +154,7 @@ impl<C: Connector> Driver<C> {
                 }
                 _ = ticks.tick() => {
                     if last_read.elapsed() > READ_TIMEOUT {
-                        bail!("read timeout");
+                        bail!(READ_TIMEOUT_REASON);
                     }
                     let may_leave = self.device.resource == Resource::Phone && self.app.lock().is_active;
                     if may_leave && self.rng.u32(..PHONE_TICKS) == 0 {
