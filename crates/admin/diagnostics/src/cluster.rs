@@ -77,6 +77,7 @@ mod tests {
             reason: None,
             problem: problem.map(i18n::Text::untranslated),
             pending: None,
+            vulnerable_until: None,
             rejected_nodes: Vec::new(),
         }
     }

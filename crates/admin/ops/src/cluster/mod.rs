@@ -181,6 +181,10 @@ impl Clustering {
             .properties
             .validation_error(CLUSTER_ENABLED, "true")
             .map(|cause| cause.text());
+        let vulnerable_until = match nodes {
+            Ok(nodes) if local.members.len() > 1 && stored.is_ok() => self.vulnerable_until(nodes).await,
+            _ => None,
+        };
         Cluster {
             // If the database is unavailable, the node keeps its last known setting.
             enabled: stored
@@ -198,9 +202,26 @@ impl Clustering {
             can_enable: reason.is_none(),
             reason,
             problem: local.problem.clone().or_else(|| stored.err().map(|error| error.text())),
+            vulnerable_until,
             pending: None,
             rejected_nodes: local.rejected.clone(),
         }
+    }
+
+    /// Returns when the newest node will be allowed to take over from unreachable peers (rule 3 in the `cluster` crate's
+    /// README), or `None` if it already is.
+    async fn vulnerable_until(&self, nodes: &[RegisteredNode]) -> Option<Timestamp> {
+        let now = self.storage.now();
+        let properties = self.properties.effective_values().await.ok()?;
+        let grace_secs = properties.get("cluster.database_outage_grace_secs")?.value.as_int()?;
+        let remaining_millis = grace_secs * 1_100 - nodes.iter().map(|node| node.age_millis).min()?;
+        if remaining_millis <= 0 {
+            return None;
+        }
+
+        // Round up to the minute, so that query latency does not change the result.
+        let minute = (now.as_millisecond() + remaining_millis) / 60_000 + 1;
+        Timestamp::from_second(minute * 60).ok()
     }
 
     async fn is_enabled(&self) -> Result<bool, OpsError> {

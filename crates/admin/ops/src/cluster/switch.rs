@@ -56,6 +56,9 @@ pub struct Cluster {
     /// Reason this node has not joined even though clustering is enabled.
     #[schema(value_type = Option<String>)]
     pub problem: Option<Text>,
+    /// Until this time, a recently added node cannot re-form the cluster on its own, so a zone failure that takes out
+    /// the quorum may stop the remaining nodes too. Null once it has passed.
+    pub vulnerable_until: Option<Timestamp>,
     /// In a 202 response, the reason this node has not joined or left yet.
     #[schema(value_type = Option<String>)]
     pub pending: Option<Text>,
@@ -186,6 +189,12 @@ impl Cluster {
                 .as_ref()
                 .map(|reason| format!("cannot be enabled: {reason}")),
             self.problem.as_ref().map(|reason| format!("problem: {reason}")),
+            self.vulnerable_until.map(|until| {
+                let until = format_timestamp(until);
+                format!(
+                    "new nodes: until {until}, the cluster may not survive a zone failure that takes out its quorum"
+                )
+            }),
         ];
         lines
             .into_iter()
