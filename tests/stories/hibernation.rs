@@ -286,6 +286,20 @@ async fn phone_stays_joined_for_three_days_and_only_messages_wake_it() {
 }
 
 #[tokio::test]
+async fn record_has_handled_count_only_once_stream_is_unresumable() {
+    let (mut world, lost) = World::hibernating().await;
+    let router = world.server.router.clone();
+    let account = world.session().unwrap().account.clone();
+    let hibernation = router.hibernation();
+    let found = hibernation.find_hibernated(&router, &account, &lost.id, 0).await;
+    assert_eq!(found.unwrap().handled, None);
+
+    world.fill_backlog().await;
+    let found = hibernation.find_hibernated(&router, &account, &lost.id, 0).await;
+    assert_eq!(found.unwrap().handled, Some(lost.sent));
+}
+
+#[tokio::test]
 async fn resumption_after_hours_skips_stale_stanzas() {
     let (mut world, lost) = World::hibernating().await;
     advance_time(5 * HOUR).await;

@@ -164,8 +164,8 @@ struct Disconnection {
     /// When the connection was lost.
     #[serde(with = "jiff::fmt::serde::timestamp::microsecond::required")]
     at: Timestamp,
-    /// Number of stanzas received from the client and handled (the `h` counter of XEP-0198). `None` if the node failed
-    /// while the client was connected, or if a bounce was in flight.
+    /// Number of stanzas received from the client and handled (the `h` counter of XEP-0198). `None` while the stream
+    /// is resumable, if the node failed during that time, or if a bounce was in flight.
     handled: Option<u32>,
     /// Stored messages that were sent to the client but not acked. Each pair holds the stanza's stream management
     /// sequence number and its ID in the message log or the room buffer.

@@ -39,6 +39,8 @@ pub(crate) struct HibernationTask {
     session: Arc<Session>,
     /// Whether `c2s` still holds the stream's state.
     has_stream: bool,
+    /// The stream's handled count (`h` in XEP-0198). See [`Self::finalize_handled_count`].
+    handled: Option<u32>,
     /// `None` once the session has become unresumable.
     backlog: Option<Box<Backlog>>,
     room_buffer: RoomBuffer,
@@ -65,6 +67,7 @@ impl Hibernator {
         let now = SystemClock.now();
         let mut task = HibernationTask::new(router, session, now, now);
         task.has_stream = true;
+        task.handled = stream.handled;
         task.backlog = Backlog::try_new(&stream.unacked, &self.backlog_budget).map(Box::new);
         task.expiry_without_push += stream.resume_timeout;
 
@@ -75,7 +78,7 @@ impl Hibernator {
         }
         task.set_disconnection(Some(Disconnection {
             at: now,
-            handled: stream.handled,
+            handled: None,
             unacked,
         }));
         task
@@ -118,6 +121,7 @@ impl HibernationTask {
             router: router.clone(),
             session: session.clone(),
             has_stream: false,
+            handled: None,
             backlog: None,
             room_buffer: RoomBuffer::new(router, session),
             recent_fingerprints: VecDeque::new(),
@@ -155,6 +159,17 @@ impl HibernationTask {
         Devices::from_router(&self.router)
             .records
             .update_record(&self.router, &self.session);
+    }
+
+    /// Adds the handled count to the recorded state, once the stream can no longer be resumed.
+    ///
+    /// Resumption does not wait for the database, so a count recorded any earlier could be outdated by the time that
+    /// `<failed/>` reports it.
+    fn finalize_handled_count(&self) {
+        let mut state = hibernation_state(&self.session).lock();
+        if let Some(disconnection) = state.stream.as_mut().and_then(|stream| stream.disconnection.as_mut()) {
+            disconnection.handled = disconnection.handled.or(self.handled);
+        }
     }
 
     /// Waits for the next event and handles it. Not cancel-safe.
@@ -215,6 +230,15 @@ impl HibernationTask {
     /// Runs the session as unresumable until it ends or leaves this node. `unacked` holds the stanzas that the stream
     /// had retained for its client.
     pub(super) async fn run(mut self, mut unacked: VecDeque<Delivery>) {
+        self.finalize_handled_count();
+        // A handover writes its own record, which a late write from here could overwrite.
+        let is_leaving = hibernation_state(&self.session).lock().handover_request.is_some();
+        if self.handled.is_some() && !is_leaving {
+            Devices::from_router(&self.router)
+                .records
+                .update_record(&self.router, &self.session);
+        }
+
         unacked.append(&mut self.take_backlog());
         (self.has_stream, self.expiry_without_push) = (false, Instant::now());
         Box::pin(self.discard(unacked)).await;
@@ -437,6 +461,7 @@ impl HibernatedSession for HibernationTask {
     }
 
     fn persist_across_shutdown(&self) {
+        self.finalize_handled_count();
         let end_reason = &mut hibernation_state(&self.session).lock().end_reason;
         if *end_reason == EndReason::Final {
             *end_reason = EndReason::OutlivesNode;
