@@ -60,31 +60,34 @@ async fn hung_node_does_not_block_login() {
 }
 
 #[tokio::test]
-async fn old_node_crash_during_handover_loses_no_messages() {
+async fn old_node_crash_during_handover_fails_resumption_but_loses_no_messages() {
     let servers = ServerCluster::open(3).await;
-    let [mut juliet, mut romeo, mut nurse] = three_users(&servers, 2, 3).await;
-    romeo.send_numbered(&juliet.jid, [1]).await;
-    assert_eq!(juliet.bodies(1).await, [1]);
+    let [mut juliet, mut romeo, _nurse] = three_users(&servers, 2, 3).await;
+    juliet.settle().await;
     let lost = juliet.drop_connection();
     romeo.send_numbered(&lost.jid, 2..=4).await;
     romeo.settle().await;
+    let session = servers
+        .server(1)
+        .router
+        .directory()
+        .find(&lost.jid)
+        .expect("session should exist");
+    while session.stats.is_connected() {
+        tokio::time::sleep(Duration::from_millis(2)).await;
+    }
+
     servers.cluster().cut(1, 2);
-    let mut juliet = lost.resume(servers.server(2)).await;
-    nurse.send_numbered(&juliet.jid, [51]).await;
-    nurse.settle().await;
-    servers.cluster().kill(1).await;
-    let mut received = juliet.bodies(4).await;
-    received.retain(|number| *number < 50);
-    assert_eq!(received, [2, 3, 4]);
-    romeo.send_numbered(&juliet.jid, [5]).await;
-    assert_eq!(juliet.bodies(1).await, [5]);
-    assert_eq!(
-        bodies(&juliet.receive_all().await),
-        [] as [u32; 0],
-        "no message is sent twice"
-    );
-    assert_no_presence(&romeo.receive_all().await);
-    assert_no_presence(&nurse.receive_all().await);
+    let crash = async {
+        session.ended().await;
+        servers.cluster().kill(1).await;
+    };
+    let ((reply, _wire), ()) = tokio::join!(lost.request_resume(servers.server(2), &lost.jid), crash);
+    assert_eq!(condition(&reply), "item-not-found");
+
+    let mut juliet = SmClient::enable(servers.server(2).client(&lost.jid.to_bare(), "again").await).await;
+    juliet.send("<presence/>").await;
+    assert_eq!(juliet.bodies(3).await, [2, 3, 4]);
 }
 
 #[tokio::test]

@@ -266,6 +266,16 @@ pub(crate) async fn resume_stream(
     {
         Ok(true) => {
             resumed.bound.session.set_credentials_version(version);
+            if !server
+                .router
+                .transfers()
+                .wait_until_complete(&resumed.bound.session)
+                .await
+            {
+                // The client catches up from the archives in a new session.
+                end_session_in_task(server, resumed.bound).await;
+                return Err(ResumeError::Failed(not_found(None)));
+            }
             Ok(resumed)
         }
         Ok(false) => {

@@ -101,10 +101,12 @@ pub(crate) enum Frame<'a> {
         #[serde(serialize_with = "write")]
         stanza: &'a [u8],
     },
-    /// The old node has forwarded everything.
+    /// The old node will forward nothing more.
     TransferComplete {
         #[serde(borrow)]
         to: Target<'a>,
+        /// Whether it has forwarded every stanza that was sent to the session there.
+        is_intact: bool,
     },
     /// The response to an IQ request that the receiver sent.
     IqResponse {
@@ -157,6 +159,7 @@ pub(crate) struct Target<'a> {
 base::rpc::requests! {
     "router.displace": Displace => DisplaceReply;
     "router.rows-in-flight": RowsInFlight => InFlightReply;
+    "router.flush-notice": RequestFlushNotice => bool;
     "router.take-session": TakeSession => TransferReply;
     "router.take-sleeping": OfferHibernated => bool;
     "router.flush-log": FlushLog => FlushStatus;
@@ -179,6 +182,10 @@ pub(crate) struct RowsInFlight {
     pub(crate) account: String,
     pub(crate) rows: Vec<i64>,
 }
+
+/// Requests a [`Frame::Flushed`] for a session that has left the sender. The response indicates whether it was sent.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct RequestFlushNotice(pub(crate) SessionEntry);
 
 /// Requests the session whose stream a client is resuming. The payload is encoded by [`Streams`](super::Streams).
 #[derive(Serialize, Deserialize)]

@@ -78,7 +78,7 @@ impl Router {
                     self.transfers.on_transferred(self, node, &to, waiting, is_held).await;
                 }
             }
-            Frame::TransferComplete { to } => self.transfers.on_transfer_complete(self, node, &to),
+            Frame::TransferComplete { to, is_intact } => self.transfers.on_complete(self, node, &to, is_intact),
             Frame::SessionMoved { generation, entry } => self.transfers.on_session_moved(self, node, generation, entry),
             Frame::Flushed { jid, generation } => self.transfers.on_flushed(self, node, jid, generation),
             Frame::Presence {

@@ -10,8 +10,8 @@ use tokio::time::Instant;
 use super::{
     PublishError, SessionEntry,
     frame::{
-        Displace, DisplaceReply, FindProfile, FlushLog, LongestSuspended, OfferHibernated, Policy, RowsInFlight,
-        TakeSession,
+        Displace, DisplaceReply, FindProfile, FlushLog, LongestSuspended, OfferHibernated, Policy, RequestFlushNotice,
+        RowsInFlight, TakeSession,
     },
     membership::PUBLISH_RETRY_DELAY,
 };
@@ -41,6 +41,9 @@ pub(crate) fn register_rpc(router: &Arc<Router>) {
     });
     handlers.register_weak(router, |router, node, RowsInFlight { account, rows }| async move {
         router.forwarder.local_rows_in_flight(node, &account, &rows).await
+    });
+    handlers.register_weak(router, |router, _, RequestFlushNotice(entry)| async move {
+        router.transfers.on_flush_notice_requested(&entry)
     });
     handlers.register_weak(router, |router, node, TakeSession(request)| async move {
         router.transfers.on_take_session(&router, node, request).await

@@ -3,7 +3,7 @@
 //! Terms such as *row*, *replay* and *generation* are defined in the `peers` module.
 //!
 //! **Invariant:** the session has exactly one published owner at any time, and a message that the server has
-//! acknowledged to its sender is never lost.
+//! acknowledged to its sender is never lost. A resumed stream never continues over a gap.
 //!
 //! 1. The *new* node requests the session from all peers ([`TakeSession`](super::frame::TakeSession)), since the
 //!    client's stream ID does not identify a node.
@@ -18,6 +18,9 @@
 //! [`Frame::TransferComplete`](super::frame::Frame). Until then, the new node defers the stanzas that it receives
 //! directly. If a replay was in progress, the new node finishes it before delivering newer messages.
 //!
+//! The old node waits for each flush notice until it arrives or its node is gone. The client receives `<resumed/>` only
+//! once the transfer is complete, so that any failure can still be reported as `<failed/>`.
+//!
 //! **Rows.** A forwarded message log row also stays in flight on the old node. When the new node reports its release,
 //! the old node relays that to the row's origin.
 //!
@@ -27,7 +30,8 @@
 //! |---|---|
 //! | the old node fails or times out before step 2 | `item-not-found`; the session dies with its node, or keeps waiting there for its client |
 //! | the new node fails or stalls before step 3 | the old node withdraws its entry, so that a late compare-and-set fails, and ends the session; its rows go to other sessions or stay in the log |
-//! | the old node fails after step 3 | stanzas that were not forwarded are lost, except for rows, which are replayed from the log |
+//! | the old node fails after step 3 | `item-not-found`, unless it had forwarded everything; the session ends, and its rows go to other sessions or stay in the log |
+//! | the old node's inbox overflows, or forwarding times out | `item-not-found`; the session ends likewise |
 //! | the new node fails after step 3 | the session is lost like any other on that node, and forwarded stanzas are returned |
 //!
 //! Failures can cause *duplicates*, which XEP-0198 §5 permits. If a node fails while a client has received but not

@@ -5,13 +5,19 @@
 //!
 //! Terms such as *row*, *replay* and *generation* are defined in the `peers` module.
 
-use std::{collections::VecDeque, sync::Arc};
+use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 use protocol::Jid;
 use storage::LogId;
+use tokio::time::{Instant, sleep};
 
-use super::frame::{self, Frame, MessageOutcome, Target};
-use crate::{Account, InboxEntry, Router, Session, SessionTransfers, inbox};
+use super::frame::{self, Frame, MessageOutcome, RequestFlushNotice, Target};
+use crate::{Account, InboxEntry, Router, Session, SessionEntry, SessionTransfers, inbox};
+
+/// Time after which either node abandons a transfer. Far longer than the cluster takes to expel a silent node.
+pub(super) const TRANSFER_TIMEOUT: Duration = Duration::from_secs(60);
+/// Interval between requests for missing flush notices.
+const REMINDER_INTERVAL: Duration = Duration::from_secs(1);
 
 impl SessionTransfers {
     /// Records that `node` will send no more stanzas here for a transferred session.
@@ -26,20 +32,37 @@ impl SessionTransfers {
         self.forward_queued(router, &session, false);
     }
 
-    /// Stops waiting for flush notices so that a transfer can complete. If the session's previous node is still
-    /// forwarding stanzas to this one, completion still waits for those.
-    pub(super) fn stop_waiting_for_flush(&self, router: &Arc<Router>, session: &Session) {
-        let mut outgoing_transfers = self.outgoing.by_generation.lock();
-        let transfer = outgoing_transfers.get_mut(&session.generation);
-        if let Some(moved_to) = transfer.and_then(|transfer| transfer.moved_to.as_mut()) {
-            moved_to.must_flush.clear();
+    /// Requests missing flush notices until the transfer completes or times out. A peer sends none unprompted if it
+    /// never saw the move, for example because it joined later or caught up from a snapshot.
+    pub(super) async fn collect_flush_notices(&self, router: &Arc<Router>, session: &Session) {
+        let deadline = Instant::now() + TRANSFER_TIMEOUT;
+        let request = RequestFlushNotice(session.entry());
+        loop {
+            sleep(REMINDER_INTERVAL).await;
+            let peers = self.cluster_state.peers();
+            let missing = self.outgoing.missing_notices(session, &peers.nodes());
+            if self.forward_queued(router, session, Instant::now() >= deadline) {
+                return;
+            }
+            // Until the move to this node is complete, a peer may not even have started sending here.
+            if !self.incoming.contains(session) {
+                peers.call(missing, &request, REMINDER_INTERVAL).await;
+            }
         }
-        drop(outgoing_transfers);
-        self.forward_queued(router, session, false);
+    }
+
+    /// Sends a flush notice unless this node still routes to `old_entry`, and returns whether it did.
+    pub(super) fn on_flush_notice_requested(&self, old_entry: &SessionEntry) -> bool {
+        let current = self.cluster_state.remote_sessions.find(&old_entry.jid);
+        let is_flushed = current.is_none_or(|entry| !entry.is_same(old_entry));
+        if is_flushed {
+            self.forwarder.send_flushed(old_entry);
+        }
+        is_flushed
     }
 
     /// Forwards all queued stanzas to the new node if the session has moved. Returns `true` once the transfer is
-    /// complete. Setting `is_complete` forces completion without waiting for peers.
+    /// complete. Setting `is_complete` forces completion without waiting for peers, which fails the resumption.
     pub(super) fn forward_queued(&self, router: &Arc<Router>, session: &Session, is_complete: bool) -> bool {
         let mut outgoing_transfers = self.outgoing.by_generation.lock();
         let Some(transfer) = outgoing_transfers.get_mut(&session.generation) else {
@@ -50,6 +73,8 @@ impl SessionTransfers {
         };
         let is_flushed = moved_to.must_flush.is_subset(&transfer.flushed) && !self.incoming.contains(session);
         let is_complete = is_complete || is_flushed;
+        // A closed inbox may have rejected stanzas.
+        let is_intact = is_flushed && !session.inbox.is_closed();
         let to = transfer.to;
         let undelivered = std::mem::take(&mut transfer.undelivered);
 
@@ -65,8 +90,11 @@ impl SessionTransfers {
         queued.append(&mut held);
         if is_complete {
             outgoing_transfers.remove(&session.generation);
-            let to_session = target(session, moved_to.generation);
-            self.cluster_state.send(to, &Frame::TransferComplete { to: to_session });
+            let frame = Frame::TransferComplete {
+                to: target(session, moved_to.generation),
+                is_intact: is_intact && queued.is_empty(),
+            };
+            self.cluster_state.send(to, &frame);
             session.set_ended();
         }
         drop(outgoing_transfers);

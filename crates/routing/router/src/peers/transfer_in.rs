@@ -3,7 +3,7 @@
 //!
 //! Terms such as *row*, *replay* and *generation* are defined in the `peers` module.
 
-use std::{collections::HashMap, sync::Arc, time::Duration};
+use std::{collections::HashMap, future::poll_fn, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures_util::stream::{FuturesUnordered, StreamExt};
@@ -14,6 +14,8 @@ use super::{
     PublishError, SessionEntry,
     frame::{self, Frame, MessageOutcome, TakeSession, Target},
     transfer::{TransferError, TransferReply, TransferredSession},
+    transfer_backlog::TRANSFER_TIMEOUT,
+    transfer_out::transfer_failed,
 };
 use crate::{
     Account, ClientInfo, Inbox, InboxEntry, Router, Session, SessionTransfers,
@@ -23,17 +25,22 @@ use crate::{
 /// Time allowed for peers to report whether they have the session, after which the client has to bind a new resource.
 /// Must exceed the time that the old node may take to detach the stream and flush its log.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
-/// Time allowed for the old node to forward everything. Must exceed its own wait for flush notices.
-const TRANSFER_TIMEOUT: Duration = Duration::from_secs(3);
 /// Time allowed for a session's full JID to become free on this node, if the session moves back here before its
 /// transfer away has finished.
 const DEPARTURE_TIMEOUT: Duration = Duration::from_secs(2);
 const DEPARTURE_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// Sessions that have moved here but whose old node is still forwarding stanzas. Maps the local generation to the old
-/// node's ID and the session.
+/// Sessions that have moved here but whose old node is still forwarding stanzas. Keyed by local generation.
 #[derive(Default)]
-pub(crate) struct IncomingTransfers(Mutex<HashMap<u64, (u64, Arc<Session>)>>);
+pub(crate) struct IncomingTransfers(Mutex<HashMap<u64, IncomingTransfer>>);
+
+struct IncomingTransfer {
+    /// The old node.
+    from: u64,
+    session: Arc<Session>,
+    /// Whether the client's stream moves with the session, in which case no stanza may be missing.
+    has_stream: bool,
+}
 
 impl IncomingTransfers {
     /// Returns whether the old node may still forward stanzas to this session.
@@ -42,8 +49,14 @@ impl IncomingTransfers {
     }
 
     /// Marks a transfer as complete and returns its session, or `None` if it was already complete.
-    fn take(&self, generation: u64) -> Option<Arc<Session>> {
-        self.0.lock().remove(&generation).map(|(_, session)| session)
+    fn take(&self, generation: u64, is_intact: bool) -> Option<Arc<Session>> {
+        let mut incoming_transfers = self.0.lock();
+        let transfer = incoming_transfers.remove(&generation)?;
+        // Close the session under the lock, so that a failed transfer never appears to have succeeded.
+        if transfer.has_stream && !is_intact {
+            transfer.session.inbox.close(transfer_failed());
+        }
+        Some(transfer.session)
     }
 }
 
@@ -73,7 +86,7 @@ impl SessionTransfers {
             for (_, response) in responses {
                 match response {
                     Ok(TransferReply::Session(transferred)) => {
-                        return self.install_transferred(router, account, client, *transferred).await;
+                        return self.install(router, account, client, *transferred, true).await;
                     }
                     Ok(TransferReply::Rejected(reason)) => return Err(TransferError::Rejected(reason)),
                     Ok(TransferReply::Unknown) | Err(_) => {}
@@ -83,13 +96,40 @@ impl SessionTransfers {
         Err(TransferError::Unknown)
     }
 
-    /// Recreates a transferred session on this node and publishes it.
+    /// Waits until the session's old node, if any, has forwarded everything. Returns `false` if the session is closed
+    /// or may have missed stanzas, in which case the caller must end it instead of resuming its stream.
+    ///
+    /// Cancel-safe. Only the owner of the session's stream may call this, because it polls the inbox.
+    pub async fn wait_until_complete(&self, session: &Session) -> bool {
+        if self.incoming.contains(session) {
+            while self.incoming.contains(session) && !session.inbox.is_closed() {
+                poll_fn(|cx| session.inbox.poll_signals(cx)).await;
+            }
+            // Polling may have consumed a notification that was meant for the stream.
+            session.inbox.notify();
+        }
+        !session.inbox.is_closed()
+    }
+
+    /// Installs a hibernating session that a peer has offered without its stream.
     pub async fn install_transferred(
         &self,
         router: &Arc<Router>,
         account: &Arc<Account>,
         client: ClientInfo,
         transferred: TransferredSession,
+    ) -> Result<(Arc<Session>, Vec<u8>), TransferError> {
+        self.install(router, account, client, transferred, false).await
+    }
+
+    /// Recreates a transferred session on this node and publishes it.
+    async fn install(
+        &self,
+        router: &Arc<Router>,
+        account: &Arc<Account>,
+        client: ClientInfo,
+        transferred: TransferredSession,
+        has_stream: bool,
     ) -> Result<(Arc<Session>, Vec<u8>), TransferError> {
         let TransferredSession {
             entry,
@@ -141,7 +181,7 @@ impl SessionTransfers {
         self.resync.request(storage::Invalidation::Access(account.id));
         match self.cluster_state.peers().replace(&entry, session.entry()).await {
             Ok(()) => {
-                self.announce_takeover(router, &entry, &session);
+                self.announce_takeover(router, &entry, &session, has_stream);
                 let cx = router.context();
                 for feature in self.features.iter() {
                     feature.session_moved(&cx, &session).await;
@@ -171,7 +211,13 @@ impl SessionTransfers {
     }
 
     /// Notifies the old node that the session has moved, so that it forwards the queued stanzas.
-    fn announce_takeover(&self, router: &Arc<Router>, old_entry: &SessionEntry, session: &Arc<Session>) {
+    fn announce_takeover(
+        &self,
+        router: &Arc<Router>,
+        old_entry: &SessionEntry,
+        session: &Arc<Session>,
+        has_stream: bool,
+    ) {
         // Remove the old entry now, since the cluster's own notification may arrive later.
         self.cluster_state
             .remote_sessions
@@ -180,26 +226,28 @@ impl SessionTransfers {
             .remote_sessions
             .wait_for_senders(old_entry.jid.bare_str());
 
-        let incoming = (old_entry.node, session.clone());
+        let incoming = IncomingTransfer {
+            from: old_entry.node,
+            session: session.clone(),
+            has_stream,
+        };
         self.incoming.0.lock().insert(session.generation, incoming);
         let frame = Frame::SessionMoved {
             generation: old_entry.generation,
             entry: session.entry(),
         };
-        if self
-            .cluster_state
-            .peers()
-            .send(old_entry.node, frame::encode(&frame))
-            .is_err()
-        {
-            return self.finish_without_source(router, session);
+        let generation = session.generation;
+        let peers = self.cluster_state.peers();
+        if !peers.nodes().contains(&old_entry.node) || peers.send(old_entry.node, frame::encode(&frame)).is_err() {
+            return self.finish_transfer(router, generation, false);
         }
 
-        let router = router.clone();
-        let session = session.clone();
+        let router = Arc::downgrade(router);
         tokio::spawn(async move {
             tokio::time::sleep(TRANSFER_TIMEOUT).await;
-            router.transfers.finish_without_source(&router, &session);
+            if let Some(router) = router.upgrade() {
+                router.transfers.finish_transfer(&router, generation, false);
+            }
         });
     }
 
@@ -263,43 +311,38 @@ impl SessionTransfers {
         }
     }
 
-    /// Completes a transfer after the old node has forwarded everything.
-    pub(super) fn on_transfer_complete(&self, router: &Arc<Router>, node: u64, to: &Target<'_>) {
-        let comes_from = |(from, session): &(u64, Arc<Session>)| *from == node && session.jid.as_str() == to.jid;
-        let incoming_transfers = &self.incoming;
-        let is_awaited = incoming_transfers.0.lock().get(&to.generation).is_some_and(comes_from);
-        if is_awaited && let Some(session) = incoming_transfers.take(to.generation) {
-            self.finish_transfer(router, &session);
-        }
-    }
-
-    /// Completes a transfer whose old node is gone or too slow. Of the stanzas that it did not forward, only those in
-    /// the log survive.
-    fn finish_without_source(&self, router: &Arc<Router>, session: &Arc<Session>) {
-        if let Some(session) = self.incoming.take(session.generation) {
-            self.finish_transfer(router, &session);
+    /// Handles the old node's notice that it will forward nothing more.
+    pub(super) fn on_complete(&self, router: &Arc<Router>, node: u64, to: &Target<'_>, is_intact: bool) {
+        let comes_from = |transfer: &IncomingTransfer| transfer.from == node && transfer.session.jid.as_str() == to.jid;
+        let is_awaited = self.incoming.0.lock().get(&to.generation).is_some_and(comes_from);
+        if is_awaited {
+            self.finish_transfer(router, to.generation, is_intact);
         }
     }
 
     /// Releases the stanzas deferred during the transfer, forwarding them if the session has since moved to a third
-    /// node. Then replays any rows that the old node did not forward.
-    fn finish_transfer(&self, router: &Arc<Router>, session: &Arc<Session>) {
+    /// node. Then replays any rows that the old node did not forward. Resumption fails unless `is_intact` is set.
+    fn finish_transfer(&self, router: &Arc<Router>, generation: u64, is_intact: bool) {
+        let Some(session) = self.incoming.take(generation, is_intact) else {
+            return;
+        };
         session.inbox.release_direct();
-        self.forward_queued(router, session, false);
+        session.inbox.notify();
+        self.forward_queued(router, &session, false);
         self.replayer.spawn_replay(router, session.account.clone());
     }
 
-    /// Completes the transfers whose old nodes are gone.
+    /// Fails the transfers whose old nodes are gone.
     pub(super) fn on_transfer_sources_gone(&self, router: &Arc<Router>, is_gone: impl Fn(u64) -> bool) {
         let incoming_transfers = self.incoming.0.lock();
         let orphans: Vec<_> = incoming_transfers
             .values()
-            .filter(|(from, _)| is_gone(*from))
-            .map(|(_, session)| session.clone())
+            .filter(|transfer| is_gone(transfer.from))
+            .map(|transfer| transfer.session.generation)
             .collect();
         drop(incoming_transfers);
-        for session in orphans {
-            self.finish_without_source(router, &session);
+        for generation in orphans {
+            self.finish_transfer(router, generation, false);
         }
     }
 }

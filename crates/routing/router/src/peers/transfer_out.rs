@@ -13,7 +13,8 @@ use parking_lot::Mutex;
 use protocol::{Jid, StreamCondition, StreamError};
 
 use super::{
-    SessionEntry, frame,
+    SessionEntry,
+    frame::{self, Frame, Target},
     transfer::{DetachResult, DetachedStream, TransferReply, TransferredSession},
 };
 use crate::{Delivery, InboxEvent, Router, Session, SessionTransfers};
@@ -24,9 +25,6 @@ const TAKEOVER_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time allowed for a peer to accept a hibernating session. If it does not, the session stays in the database, to be
 /// restored once this node is gone.
 const OFFER_TIMEOUT: Duration = Duration::from_secs(3);
-/// Time allowed for peers to confirm that they have stopped sending the session's stanzas here (their *flush notices*).
-/// Stanzas from a slower peer may be overtaken by later ones.
-const FLUSH_NOTICE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Time allowed for committing the client's acks to the database.
 const FLUSH_TIMEOUT: Duration = Duration::from_millis(300);
 /// Maximum response size, chosen so that every link accepts it.
@@ -78,6 +76,24 @@ impl OutgoingTransfers {
         if let Some(transfer) = self.by_generation.lock().get_mut(&session.generation) {
             transfer.is_successor_published |= transfer.to == node;
         }
+    }
+
+    /// Stops waiting for nodes other than `live_nodes`, and returns those whose flush notices are still missing.
+    pub(super) fn missing_notices(&self, session: &Session, live_nodes: &[u64]) -> Vec<u64> {
+        let mut outgoing_transfers = self.by_generation.lock();
+        let Some(OutgoingTransfer {
+            flushed,
+            moved_to: Some(moved_to),
+            ..
+        }) = outgoing_transfers.get_mut(&session.generation)
+        else {
+            return Vec::new();
+        };
+        moved_to.must_flush.retain(|node| live_nodes.contains(node));
+
+        let mut missing = live_nodes.to_vec();
+        missing.retain(|node| moved_to.must_flush.contains(node) && !flushed.contains(node));
+        missing
     }
 
     /// Removes and returns a session's transfer, unless the session has already moved.
@@ -202,7 +218,7 @@ impl SessionTransfers {
         let peers = self.cluster_state.peers();
         peers.withdraw(session.jid.clone(), session.generation).await;
         if let Some(successor) = self.successor(&session) {
-            self.on_session_moved(
+            self.start_forwarding(
                 router,
                 successor.node,
                 session.generation,
@@ -227,6 +243,23 @@ impl SessionTransfers {
 
     /// Handles the requesting node's notice that it now owns the session.
     pub(super) fn on_session_moved(&self, router: &Arc<Router>, node: u64, generation: u64, entry: SessionEntry) {
+        if self.outgoing.session(&entry.jid, generation).is_none() {
+            // The transfer was canceled. If it was completed instead, the new node ignores this frame.
+            let to = Target {
+                jid: entry.jid.as_str(),
+                generation: entry.generation,
+            };
+            self.cluster_state
+                .send(node, &Frame::TransferComplete { to, is_intact: false });
+            return;
+        }
+        // The notice implies that the new node has stopped sending to the old session.
+        self.on_flushed(router, node, entry.jid.as_str(), generation);
+        self.start_forwarding(router, node, generation, entry);
+    }
+
+    /// Retires a session that `node` now owns, and starts forwarding its stanzas.
+    fn start_forwarding(&self, router: &Arc<Router>, node: u64, generation: u64, entry: SessionEntry) {
         let must_flush: HashSet<u64> = self.cluster_state.peers().nodes().into_iter().collect();
         let (session, is_published) = {
             let mut outgoing_transfers = self.outgoing.by_generation.lock();
@@ -236,8 +269,6 @@ impl SessionTransfers {
             if transfer.session.jid != entry.jid || transfer.to != node || transfer.moved_to.is_some() {
                 return;
             }
-            // The notice implies that the new node has stopped sending to the old session.
-            transfer.flushed.insert(node);
             transfer.moved_to = Some(TransferDestination {
                 generation: entry.generation,
                 must_flush,
@@ -267,8 +298,7 @@ impl SessionTransfers {
         if !self.forward_queued(router, &session, false) {
             let router = router.clone();
             tokio::spawn(async move {
-                tokio::time::sleep(FLUSH_NOTICE_TIMEOUT).await;
-                router.transfers.stop_waiting_for_flush(&router, &session);
+                router.transfers.collect_flush_notices(&router, &session).await;
             });
         }
     }
@@ -311,9 +341,9 @@ impl SessionTransfers {
     }
 }
 
-fn transfer_failed() -> StreamError {
+pub(super) fn transfer_failed() -> StreamError {
     StreamError::with_text(
         StreamCondition::InternalServerError,
-        "the node that was resuming the stream has failed",
+        "the session could not be moved between nodes",
     )
 }

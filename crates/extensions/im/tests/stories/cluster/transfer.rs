@@ -56,3 +56,32 @@ async fn late_move_notice_does_not_replace_newer_location() {
     let nodes: Vec<u64> = entries.iter().map(|entry| entry.node).collect();
     assert_eq!(nodes, [1]);
 }
+
+#[tokio::test]
+async fn transfer_waits_until_slow_peer_flushes_or_is_gone() {
+    for outcome in ["healed", "notice missing", "killed"] {
+        let (cluster, _romeo, juliet) = romeo_and_juliet(3).await;
+        cluster.cut(1, 2);
+        let moved = cluster.resume(&juliet, 2, 3).await;
+        tokio::time::pause();
+        tokio::time::advance(Duration::from_secs(5)).await;
+        tokio::time::resume();
+        cluster.settle().await;
+        let old_node = cluster.harness(2).router.transfers();
+        assert!(old_node.has_pending_transfers(), "{outcome}");
+
+        match outcome {
+            "notice missing" => cluster.drop_frames(1, 2),
+            "killed" => cluster.kill(1).await,
+            _ => {}
+        }
+        cluster.heal(1, 2);
+        while old_node.has_pending_transfers() {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+            cluster.settle().await;
+        }
+        cluster.settle().await;
+        let new_node = cluster.harness(3).router.transfers();
+        assert!(new_node.wait_until_complete(&moved.session).await, "{outcome}");
+    }
+}
