@@ -167,6 +167,38 @@ async fn stream_survives_node_shutdown_during_resumption() {
     assert_no_presence(&romeo.receive_all().await);
 }
 
+/// The streams of a node whose clients give up while their requests are in transit.
+struct AbandonedStreams;
+
+impl Streams for AbandonedStreams {
+    fn detach(&self, _request: Bytes) -> BoxFuture<DetachResult> {
+        Box::pin(std::future::ready(DetachResult::Unknown))
+    }
+
+    fn is_awaited(&self, _request: &[u8]) -> bool {
+        false
+    }
+}
+
+#[tokio::test]
+async fn abandoned_resume_request_does_not_take_stream_from_newer_connection() {
+    let servers = ServerCluster::open(2).await;
+    let [juliet, mut romeo, _nurse] = three_users(&servers, 1, 1).await;
+    let lost = juliet.drop_connection();
+    let mut juliet = lost.clone().resume(servers.server(1)).await;
+
+    let abandoned: Arc<dyn Streams> = Arc::new(AbandonedStreams);
+    servers
+        .server(2)
+        .router
+        .transfers()
+        .set_streams(Arc::downgrade(&abandoned));
+    let (reply, _wire) = lost.request_resume(servers.server(2), &lost.jid).await;
+    assert_eq!(condition(&reply), "item-not-found");
+    romeo.send_numbered(&juliet.jid, [1]).await;
+    assert_eq!(juliet.bodies(1).await, [1]);
+}
+
 /// Delays every stream detach by `DETACH_DELAY`.
 struct SlowStreams(Arc<c2s::Server>);
 

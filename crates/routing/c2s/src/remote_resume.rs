@@ -4,9 +4,10 @@
 //! detaches the stream before replying with its counters, so at most one node serves it at a time. The session that
 //! belongs to the stream is transferred by the router.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use protocol::Jid;
 use router::{Account, BoxFuture, ClientInfo, DetachResult, DetachedStream, Session, Streams, TransferError};
 use serde::{Deserialize, Serialize};
@@ -60,6 +61,35 @@ struct StreamCounters {
     received: u32,
 }
 
+/// Counts the local connections that are waiting for each encoded [`ResumeRequest`]. A connection has at most one.
+#[derive(Default)]
+pub(crate) struct AwaitedRequests(Mutex<HashMap<Vec<u8>, usize>>);
+
+impl AwaitedRequests {
+    fn insert(&self, request: Vec<u8>) -> AwaitedGuard<'_> {
+        *self.0.lock().entry(request.clone()).or_default() += 1;
+        AwaitedGuard {
+            requests: self,
+            request,
+        }
+    }
+}
+
+/// Marks a request as awaited until it is dropped.
+struct AwaitedGuard<'a> {
+    requests: &'a AwaitedRequests,
+    request: Vec<u8>,
+}
+
+impl Drop for AwaitedGuard<'_> {
+    fn drop(&mut self) {
+        let mut requests = self.requests.0.lock();
+        if let Some((request, count @ 2..)) = requests.remove_entry(&self.request) {
+            requests.insert(request, count - 1);
+        }
+    }
+}
+
 impl From<TransferError> for ResumeError {
     fn from(error: TransferError) -> Self {
         let TransferError::Rejected(rejection) = error else {
@@ -87,6 +117,7 @@ pub(crate) async fn resume_from_peer(
         account_id: account.id.get(),
         h,
     });
+    let _awaited = server.resumptions.awaited.insert(request.clone());
     let streams = server.streams.clone();
     let server = server.clone();
     let account = account.clone();
@@ -143,6 +174,23 @@ impl Streams for Server {
                 _ => DetachResult::Unknown,
             }
         })
+    }
+
+    fn is_connected(&self, request: &[u8]) -> bool {
+        let Ok(request) = postcard::from_bytes::<ResumeRequest<'_>>(request) else {
+            return false;
+        };
+        let Ok(account) = request.account.parse::<Jid>() else {
+            return false;
+        };
+        let resumption = self
+            .resumptions
+            .find(request.id, &account, AccountId::new(request.account_id));
+        resumption.is_some_and(|resumption| resumption.session.stats.is_connected())
+    }
+
+    fn is_awaited(&self, request: &[u8]) -> bool {
+        self.resumptions.awaited.0.lock().contains_key(request)
     }
 }
 

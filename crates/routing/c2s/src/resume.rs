@@ -42,6 +42,7 @@ const MAX_ENDED_STREAMS: usize = 1000;
 pub(crate) struct ResumptionRegistry {
     streams: Mutex<HashMap<String, Arc<ResumeHandle>>>,
     ended: Mutex<VecDeque<EndedStream>>,
+    pub(crate) awaited: remote_resume::AwaitedRequests,
 }
 
 /// A stream that can no longer be resumed.

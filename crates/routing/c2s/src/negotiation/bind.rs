@@ -1,6 +1,6 @@
 //! Resource binding (RFC 6120 §7), or resumption of an earlier stream (XEP-0198 §5).
 
-use std::sync::Arc;
+use std::{io, sync::Arc};
 
 use auth::{AuthenticatedClient, admission::Grant};
 use protocol::{Condition, Element, IqType, Jid, Kind, Stanza, StanzaError, ns};
@@ -123,25 +123,30 @@ impl Negotiation {
     }
 
     /// Moves the stream identified by `<resume/>` to this connection.
-    pub(super) fn resume_stream<'request>(
-        &self,
-        authenticated: &Grant<AuthenticatedClient>,
-        request: &'request Element,
-    ) -> impl Future<Output = Result<ResumedStream, ResumeError>> + use<'request> {
+    ///
+    /// Gives up with the outer error as soon as the client disconnects. It may resume on another connection, which
+    /// must not lose the stream to this request.
+    pub(super) async fn resume_stream(
+        &mut self,
+        request: &Element,
+    ) -> Result<Result<ResumedStream, ResumeError>, ConnectionError> {
+        let authenticated = self.authenticated.as_ref().ok_or_else(not_authorized)?;
         let server = self.server.clone();
         let account = self.find_account(authenticated);
         let client = self.client_info(authenticated);
-        self.with_admission(LoginStep::Resume, async move {
+        let resuming = self.with_admission(LoginStep::Resume, async move {
             resume_stream(&server, &account, client, request).await
-        })
+        });
+        tokio::select! {
+            biased;
+            () = self.connection().closed() => Err(ConnectionError::Lost(io::ErrorKind::ConnectionAborted.into())),
+            outcome = resuming => Ok(outcome),
+        }
     }
 
     /// Handles `<resume/>`, which a client sends instead of binding a resource.
     pub(super) async fn resume(&mut self, request: &Element) -> Result<Step, ConnectionError> {
-        let Some(authenticated) = &self.authenticated else {
-            return Err(not_authorized());
-        };
-        match self.resume_stream(authenticated, request).await {
+        match self.resume_stream(request).await? {
             Ok(resumed) => {
                 self.connection().write_element(&resumed.reply);
                 for delivery in unacked_stanzas(&resumed.bound) {

@@ -211,8 +211,8 @@ impl Negotiation {
         request: &AuthenticateRequest<'_>,
     ) -> Result<(Vec<Element>, InlineOutcome), ConnectionError> {
         let mut replies = Vec::new();
-        if let (Some(resume), Some(authenticated)) = (request.resume, &self.authenticated) {
-            match self.resume_stream(authenticated, resume).await {
+        if let Some(resume) = request.resume {
+            match self.resume_stream(resume).await? {
                 Ok(resumed) => {
                     replies.push(resumed.reply);
                     return Ok((replies, InlineOutcome::Resumed(Box::new(resumed.bound))));

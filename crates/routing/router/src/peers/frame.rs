@@ -160,6 +160,7 @@ base::rpc::requests! {
     "router.displace": Displace => DisplaceReply;
     "router.rows-in-flight": RowsInFlight => InFlightReply;
     "router.flush-notice": RequestFlushNotice => bool;
+    "router.confirm-resume": ConfirmResume => bool;
     "router.take-session": TakeSession => TransferReply;
     "router.take-sleeping": OfferHibernated => bool;
     "router.flush-log": FlushLog => FlushStatus;
@@ -186,6 +187,10 @@ pub(crate) struct RowsInFlight {
 /// Requests a [`Frame::Flushed`] for a session that has left the sender. The response indicates whether it was sent.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct RequestFlushNotice(pub(crate) SessionEntry);
+
+/// Queries whether a client is still waiting for the outcome of the [`TakeSession`] request with this payload.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct ConfirmResume(pub(crate) Bytes);
 
 /// Requests the session whose stream a client is resuming. The payload is encoded by [`Streams`](super::Streams).
 #[derive(Serialize, Deserialize)]

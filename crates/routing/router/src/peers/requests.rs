@@ -10,8 +10,8 @@ use tokio::time::Instant;
 use super::{
     PublishError, SessionEntry,
     frame::{
-        Displace, DisplaceReply, FindProfile, FlushLog, LongestSuspended, OfferHibernated, Policy, RequestFlushNotice,
-        RowsInFlight, TakeSession,
+        ConfirmResume, Displace, DisplaceReply, FindProfile, FlushLog, LongestSuspended, OfferHibernated, Policy,
+        RequestFlushNotice, RowsInFlight, TakeSession,
     },
     membership::PUBLISH_RETRY_DELAY,
 };
@@ -44,6 +44,12 @@ pub(crate) fn register_rpc(router: &Arc<Router>) {
     });
     handlers.register_weak(router, |router, _, RequestFlushNotice(entry)| async move {
         router.transfers.on_flush_notice_requested(&entry)
+    });
+    handlers.register_weak(router, |router, _, ConfirmResume(request)| async move {
+        router
+            .transfers
+            .streams()
+            .is_some_and(|streams| streams.is_awaited(&request))
     });
     handlers.register_weak(router, |router, node, TakeSession(request)| async move {
         router.transfers.on_take_session(&router, node, request).await

@@ -57,6 +57,16 @@ use crate::{
 pub trait Streams: Send + Sync + 'static {
     /// Detaches the stream that a peer has requested. `request` was encoded by the same implementation on that peer.
     fn detach(&self, request: Bytes) -> BoxFuture<DetachResult>;
+
+    /// Returns whether [`Self::detach`] would take the stream from a connection.
+    fn is_connected(&self, _request: &[u8]) -> bool {
+        false
+    }
+
+    /// Returns whether a local client is still waiting for the outcome of a request that this node has sent.
+    fn is_awaited(&self, _request: &[u8]) -> bool {
+        true
+    }
 }
 
 /// The outcome of a request to detach a stream.

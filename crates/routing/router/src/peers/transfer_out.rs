@@ -14,7 +14,7 @@ use protocol::{Jid, StreamCondition, StreamError};
 
 use super::{
     SessionEntry,
-    frame::{self, Frame, Target},
+    frame::{self, ConfirmResume, Frame, Target},
     transfer::{DetachResult, DetachedStream, TransferReply, TransferredSession},
 };
 use crate::{Delivery, InboxEvent, Router, Session, SessionTransfers};
@@ -25,6 +25,8 @@ const TAKEOVER_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time allowed for a peer to accept a hibernating session. If it does not, the session stays in the database, to be
 /// restored once this node is gone.
 const OFFER_TIMEOUT: Duration = Duration::from_secs(3);
+/// Time allowed for the requesting node to confirm that its client is still waiting.
+const CONFIRM_TIMEOUT: Duration = Duration::from_secs(2);
 /// Time allowed for committing the client's acks to the database.
 const FLUSH_TIMEOUT: Duration = Duration::from_millis(300);
 /// Maximum response size, chosen so that every link accepts it.
@@ -135,6 +137,17 @@ impl SessionTransfers {
             return TransferReply::Unknown;
         };
         let _pending = Arc::clone(&self.outgoing.pending_responses);
+        // The request may have been delayed for so long that its client has given up and resumed the stream here.
+        if streams.is_connected(&request) {
+            let peers = self.cluster_state.peers();
+            let responses = peers
+                .call(vec![node], &ConfirmResume(request.clone()), CONFIRM_TIMEOUT)
+                .await;
+            if !matches!(responses.first(), Some((_, Ok(true)))) {
+                return TransferReply::Unknown;
+            }
+        }
+
         match streams.detach(request).await {
             DetachResult::Unknown => TransferReply::Unknown,
             DetachResult::Rejected(reason) => TransferReply::Rejected(reason),
