@@ -19,6 +19,7 @@ pub(crate) async fn wait_until_unfenced(server: &Arc<Server>, session: &Session)
         () = closed => false,
         () = server.router.wait_until_active() => true,
     };
+    router::resend::on_unfenced(session);
     // Polling `closed` may have consumed inbox notifications, so signal the inbox again.
     session.inbox.notify();
     is_active

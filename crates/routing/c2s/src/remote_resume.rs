@@ -9,7 +9,10 @@ use std::{collections::HashMap, sync::Arc, time::Duration};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use protocol::Jid;
-use router::{Account, BoxFuture, ClientInfo, DetachResult, DetachedStream, Session, Streams, TransferError};
+use router::{
+    Account, BoxFuture, ClientInfo, DetachResult, DetachedStream, Session, Streams, TransferError,
+    resend::ResendSnapshot,
+};
 use serde::{Deserialize, Serialize};
 use storage::AccountId;
 use stream::{
@@ -59,6 +62,7 @@ struct StreamCounters {
     acked: u32,
     /// Number of stanzas from the client that have been handled.
     received: u32,
+    resends: ResendSnapshot,
 }
 
 /// Counts the local connections that are waiting for each encoded [`ResumeRequest`]. A connection has at most one.
@@ -150,6 +154,7 @@ async fn restore_stream(
         end_session(server, bound).await;
         return Err(ResumeError::Failed(not_found(None)));
     };
+    state.resends.restore(&bound.session);
     base::metrics::C2S_STREAMS_MOVED.increment();
     bound.stream_management = Some(StreamManagement {
         outbox: Outbox::with_counters(state.acked, state.received),
@@ -223,10 +228,15 @@ async fn detach_stream(server: &Server, request: ResumeRequest<'_>) -> DetachRes
 
 fn into_detached(bound: BoundStream, acked: u32, received: u32) -> DetachedStream {
     let (session, undelivered) = bound.into_parts();
+    let resends = ResendSnapshot::capture(&session);
     DetachedStream {
         session,
         undelivered,
-        state: encode(&StreamCounters { acked, received }),
+        state: encode(&StreamCounters {
+            acked,
+            received,
+            resends,
+        }),
     }
 }
 

@@ -252,6 +252,7 @@ pub(crate) async fn resume_stream(
     let version = client.credentials_version;
     let resumed = match claim_stream(server, account, client.clone(), request).await {
         Err(ResumeError::Failed(failed)) => {
+            router::resend::on_resume_failed(&server.router, account);
             return Err(Box::pin(classify_failure(server, account, request, failed)).await);
         }
         other => other?,
@@ -423,9 +424,10 @@ pub(crate) async fn reconcile_counters(
         delivery.add_delay(server.router.storage().clock());
         outbox.push(delivery);
     }
-    // On timeout, the client resends the uncommitted stanzas, so recipients may see duplicates.
+    // On timeout, the client resends the uncommitted stanzas.
     let _ = tokio::time::timeout(timeout, session.pending_acks.all_settled()).await;
     let handled = session.pending_acks.rewind(outbox.received());
+    router::resend::on_resumed(&server.router, session, outbox.received(), handled);
     outbox.resume(handled);
     Ok(handled)
 }

@@ -103,6 +103,8 @@ async fn disconnect(mut stream: Box<ConnectedStream>, reason: Disconnect) {
         connection,
         ..
     } = *stream;
+    let is_logout = matches!(reason, Disconnect::Closed(None));
+    router::resend::on_disconnected(&server.router, &bound.session, is_logout);
     match reason {
         Disconnect::Closed(Some(error)) if error.condition == StreamCondition::SystemShutdown => {
             tokio::join!(

@@ -48,6 +48,7 @@ impl StreamManagement {
                 .attr("resume", "true")
                 .attr("max", secs.to_string());
         }
+        router::resend::on_enabled(&server.router, session);
         let outbox = Outbox::default();
         (Self { outbox, resumption }, reply)
     }

@@ -12,7 +12,7 @@
 //! - Ordering: `sender_queues` (per-sender order), `slow_stanzas` (background processing)
 //! - Delivery: `deliver` (messages), `carbons`, `iq`, `presence`, `undeliverable` (retries and bounces)
 //! - Stored messages: `message_rules` (what to store), `message_store`, `replay` (delivery from storage),
-//!   `in_flight` (duplicate prevention), `pending_acks` (acks withheld until commit)
+//!   `in_flight` (duplicate prevention), `pending_acks` (acks withheld until commit), `resend` (client resends)
 //! - Sessions: `bind`, `access` (revocation), `session`, `session_end`, `session_directory` (this node's sessions),
 //!   `session_table` (all nodes' sessions)
 //! - Backpressure: `inbox` (a session's queue to its client), `admission` (what may enter it), `inbox_overflow`
@@ -73,6 +73,7 @@ mod publish_policy;
 mod recent_recipients;
 mod recipients;
 mod replay;
+pub mod resend;
 mod resync;
 mod route;
 mod routing_state;
@@ -152,6 +153,7 @@ pub use providers::{
 pub use recent_recipients::RecentRecipients;
 pub use recipients::RecipientProvisioner;
 pub use replay::{ReplayOutcome, Replayer};
+pub use resend::MessageIdentity;
 pub use resync::{Resync, ResyncHandler, StaleSet};
 pub use routing_state::{Request, RoutingState, UndeliveredMessage};
 pub use send_as::SentStanza;
@@ -237,6 +239,7 @@ pub struct Router {
     features: Arc<Features>,
     pipeline: Pipeline,
     hook_queues: publish_policy::HookQueues,
+    broken_streams: resend::BrokenStreams,
     device_hooks: Arc<dyn DeviceHooks>,
     hibernation: Arc<dyn Hibernation>,
     settings: Settings,
@@ -290,6 +293,7 @@ impl Router {
         ));
         let request_tracker = Arc::new(RequestTracker::new(&core));
         let membership = Arc::new(Membership::new(&core, &extensions.device_hooks));
+        let broken_streams = resend::BrokenStreams::new(&core.cluster_state);
 
         let router = Arc::new(Self {
             storage: core.storage,
@@ -323,6 +327,7 @@ impl Router {
             features,
             pipeline: Pipeline::new(extensions.stages),
             hook_queues: publish_policy::HookQueues::default(),
+            broken_streams,
             device_hooks: extensions.device_hooks,
             hibernation: extensions.hibernation,
         });

@@ -36,6 +36,9 @@ fn is_for_server(router: &Router, stanza: &Stanza) -> bool {
 async fn send_one(router: &Arc<Router>, copy: Stanza, original: &RoutingState<'_>) {
     let mut flow = RoutingState::new(copy, original.sender_session);
     flow.seq = original.seq;
+    flow.identity = original
+        .identity
+        .map(|identity| identity.for_copy(&flow.stanza, router.storage().log().next_id()));
     flow.initiator.clone_from(&original.initiator);
     flow.is_multicast_copy = true;
     router.tracer.begin_trace(&mut flow);

@@ -41,6 +41,8 @@ struct State {
     epoch: u32,
     /// Whether the last `<a/>` covered fewer stanzas than the client had sent, so that another must follow.
     is_ack_due: bool,
+    /// The count in the last `<a/>` or `<resumed/>`.
+    last_reported: u32,
 }
 
 /// A stanza's sequence number on its stream, valid until the client resumes the stream.
@@ -81,7 +83,13 @@ impl PendingAcks {
         let mut state = self.state.lock();
         let count = state.count_before_bounces(received, |bounce| !bounce.is_written);
         state.is_ack_due = count != received;
+        state.last_reported = count;
         count
+    }
+
+    /// Returns the count in the last `<a/>` or `<resumed/>`.
+    pub(crate) fn last_reported(&self) -> u32 {
+        self.state.lock().last_reported
     }
 
     /// Returns the count for `<failed/>`, once the stream can no longer be resumed.
@@ -157,6 +165,7 @@ impl PendingAcks {
         state.queue.clear();
         state.bounces.clear();
         state.epoch = state.epoch.wrapping_add(1);
+        state.last_reported = count;
         count
     }
 

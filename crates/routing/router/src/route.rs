@@ -6,8 +6,8 @@ use std::sync::Arc;
 use protocol::{Jid, Kind, MessageType, PresenceType, Stanza, StanzaError};
 
 use crate::{
-    InboxEntry, PipelinePoint, Router, RoutingState, Session, database_stanza_error, inbox, panics::catch_panic,
-    peers::frame::MAX_HOPS, pending_acks::StanzaNumber,
+    InboxEntry, MessageIdentity, PipelinePoint, Router, RoutingState, Session, database_stanza_error, inbox,
+    panics::catch_panic, peers::frame::MAX_HOPS, pending_acks::StanzaNumber,
 };
 
 impl Router {
@@ -17,9 +17,11 @@ impl Router {
         sender: Arc<Session>,
         stanza: Stanza,
         seq: Option<StanzaNumber>,
+        identity: Option<MessageIdentity>,
     ) {
         let mut flow = RoutingState::new(stanza, Some(&sender));
         flow.seq = seq;
+        flow.identity = identity;
         self.tracer.begin_trace(&mut flow);
         self.tracer.trace_returned_error(&flow.stanza);
         let outcome = match sender.account.profile(self.storage()).await {

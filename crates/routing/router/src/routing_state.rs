@@ -8,7 +8,10 @@ use std::sync::{
 use parking_lot::Mutex;
 use protocol::{Element, IqType, Jid, Kind, Stanza};
 
-use crate::{Account, AckGuard, Context, DeliveryObserver, IqTarget, Router, Session, pending_acks::StanzaNumber};
+use crate::{
+    Account, AckGuard, Context, DeliveryObserver, IqTarget, MessageIdentity, Router, Session,
+    pending_acks::StanzaNumber,
+};
 
 /// A stanza being routed, together with its routing state.
 pub struct RoutingState<'a> {
@@ -26,6 +29,9 @@ pub struct RoutingState<'a> {
     pub(crate) screened_recipients: Vec<Jid>,
     /// The stanza's sequence number, if its stream uses acks (XEP-0198).
     pub(crate) seq: Option<StanzaNumber>,
+    /// Identifies a local client's message across resends. `None` unless it has an ID and storable content, and its
+    /// stream uses acks.
+    pub identity: Option<MessageIdentity>,
     /// Number of database commits that must complete before the stanza is acknowledged to its sender.
     pending_commits: AtomicU32,
     /// Whether the stanza is a per-recipient copy of a multicast stanza.
@@ -76,6 +82,7 @@ impl<'a> RoutingState<'a> {
             publisher: None,
             screened_recipients: Vec::new(),
             seq: None,
+            identity: None,
             pending_commits: AtomicU32::new(0),
             is_multicast_copy: false,
             is_bounce: false,

@@ -60,7 +60,11 @@ impl Router {
         let session = self.temporary_session(account);
         // Treat the stanza as the first on a stream with acks, so that the caller can wait until it is committed.
         let seq = session.pending_acks.tag_number(1);
-        Box::pin(self.clone().handle_client_stanza(session.clone(), stanza, Some(seq))).await;
+        Box::pin(
+            self.clone()
+                .handle_client_stanza(session.clone(), stanza, Some(seq), None),
+        )
+        .await;
         Ok(SentStanza {
             session,
             pending,

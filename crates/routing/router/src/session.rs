@@ -27,6 +27,7 @@ use crate::{
     carbons::CopiedMessages,
     peers::{Backlog, ClusterState, SessionSnapshot, frame},
     recent_recipients::RecentRecipients,
+    resend::ResendState,
     slow_stanzas::SlowStanzas,
 };
 use presence::UNAVAILABLE;
@@ -51,6 +52,8 @@ pub struct Session {
     pub(crate) backlog: Backlog,
     /// Stanzas from the client whose acks are withheld until their data is committed.
     pub pending_acks: PendingAcks,
+    /// Tracks which messages the client may be resending.
+    pub(crate) resends: Mutex<ResendState>,
     /// Stanzas from the client that are being processed in the background.
     pub(crate) slow_stanzas: SlowStanzas,
     /// Per-device state, created lazily. See [`Session::device_state`].
@@ -175,6 +178,7 @@ impl Session {
             inbox,
             backlog: Backlog::default(),
             pending_acks: PendingAcks::default(),
+            resends: Mutex::default(),
             slow_stanzas: SlowStanzas::default(),
             device: OnceLock::new(),
             stats: SessionStats::default(),

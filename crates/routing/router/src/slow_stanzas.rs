@@ -22,7 +22,7 @@ use parking_lot::Mutex;
 use protocol::{Child, Jid, Kind, Stanza, stream::tree};
 use tokio::{sync::Notify, time::sleep};
 
-use crate::{AckGuard, BoxFuture, Router, Session, pending_acks::StanzaNumber};
+use crate::{AckGuard, BoxFuture, Router, Session, pending_acks::StanzaNumber, resend};
 
 /// Time for which a stanza may block later ones, provided that none is in the background yet. A healthy database
 /// responds sooner, so clients usually receive their responses in order.
@@ -209,9 +209,14 @@ impl Router {
         number: Option<u32>,
     ) -> impl Future<Output = ()> + Send + use<> {
         let queued = QueuedStanza::new(&stanza, &sender.account.jid);
+        let identity = number.and_then(|number| resend::identify(self.storage(), sender, &stanza, number));
         let number = number.map(|number| sender.pending_acks.tag_number(number));
         // Box the future so that idle sessions, which are the vast majority, do not pay for its size.
-        let mut work: BoxFuture<()> = Box::pin(self.clone().handle_client_stanza(sender.clone(), stanza, number));
+        let mut work: BoxFuture<()> =
+            Box::pin(
+                self.clone()
+                    .handle_client_stanza(sender.clone(), stanza, number, identity),
+            );
         if queued.bytes >= LARGE_REQUEST_BYTES {
             let account = sender.account.clone();
             work = Box::pin(async move {

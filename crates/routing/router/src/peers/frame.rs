@@ -15,7 +15,7 @@ use super::{
     profile::ProfileReply,
     transfer::{TransferReply, TransferredSession},
 };
-use crate::{ConflictPolicy, suspended_sessions::SuspendedSession};
+use crate::{ConflictPolicy, resend::StreamNotice, suspended_sessions::SuspendedSession};
 
 /// Maximum number of times a stanza is rerouted after missing its session. After that, peers are no longer tried.
 pub(crate) const MAX_HOPS: u8 = 3;
@@ -79,6 +79,8 @@ pub(crate) enum Frame<'a> {
     ProfileChanged { account: &'a str },
     /// The account was created or deleted, so any cached data about it is invalid.
     EvictAccount { account: &'a str },
+    /// Updates to the accounts whose clients may resend messages in a new session.
+    StreamNotices(Vec<StreamNotice>),
     /// Closes the sessions that match a bare or full JID. If `is_account_deleted` is set, the account is also evicted
     /// from the cache.
     CloseSessions {

@@ -24,7 +24,7 @@ use super::{
 };
 use crate::{
     Account, ClusterState, ConflictPolicy, Core, DeviceHooks, Forwarder, Replayer, Resync, Router, Session,
-    SessionTable, in_flight::Origins, resync::REVOKED_FLAG,
+    SessionTable, in_flight::Origins, resend, resync::REVOKED_FLAG,
 };
 
 /// Maximum number of attempts to publish a session by displacing others with the same full JID.
@@ -89,6 +89,7 @@ impl Router {
         lost: Vec<Arc<SessionEntry>>,
         is_gone: impl Fn(u64) -> bool + Copy,
     ) {
+        self.broken_streams.on_sessions_lost(&lost);
         self.device_hooks.sessions_lost(self, &lost);
         self.transfers.on_transfer_targets_gone(self, &lost, is_gone);
         self.transfers.on_transfer_sources_gone(self, is_gone);
@@ -143,8 +144,12 @@ impl Router {
         let accounts_to_replay = self.forwarder.announce_released(released);
         self.transfers.on_transfer_targets_gone(self, &[], |_| true);
         self.transfers.on_transfer_sources_gone(self, |_| true);
+        self.broken_streams.on_joined();
         if let Some(_fence) = fence {
             self.membership.resync_after_rejoin(self, epoch).await;
+            for session in self.directory().all() {
+                resend::on_unfenced(&session);
+            }
         }
 
         let mut sessions = self.directory().all();

@@ -127,6 +127,7 @@ impl Router {
                     self.accounts().invalidate_local(&account.jid);
                 }
             }
+            Frame::StreamNotices(notices) => self.broken_streams.on_notices(node, notices),
             Frame::AccessChanged { account, id, access } => self.access.on_access_changed(account, id, access.as_ref()),
             Frame::CloseSessions {
                 account,
