@@ -191,7 +191,10 @@ impl ComplianceRecorder {
             ..StoredMessage::archived(LogOwner::Host(host), id, sender, stored_bytes(message))
         };
 
-        router.message_log().queue(row, Vec::new(), flow.ack_guard())?;
+        match flow.identity {
+            Some(identity) => identity.queue_once(&self.storage, row, flow.ack_guard())?,
+            None => router.message_log().queue(row, Vec::new(), flow.ack_guard())?,
+        }
         flow.keep_commit_on_bounce();
         router.message_log().throttle_sender(flow);
         if stranger.is_some()
