@@ -19,6 +19,7 @@ mod panic;
 mod ping;
 mod push;
 mod registration;
+mod resend;
 mod resume_elsewhere;
 mod resync;
 mod sasl2;
