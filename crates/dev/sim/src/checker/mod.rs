@@ -17,7 +17,7 @@ use std::{
 use crate::{
     Fault, History, Node,
     cast::Entity,
-    history::{DeliveryPath, Event, Observer, Subject},
+    history::{Delivery, DeliveryPath, Event, Observer, Subject},
 };
 use index::Index;
 
@@ -318,7 +318,7 @@ impl Checker<'_> {
             let is_overtaken = highest.values().any(|other| *other > position);
             let from_same_device = highest.entry(message.from).or_default();
             *from_same_device = position.max(*from_same_device);
-            if is_overtaken && !index.is_unclustered(message.sent_at) {
+            if is_overtaken && !self.is_reflection_of_resend(delivery) && !index.is_unclustered(message.sent_at) {
                 let anomaly = match delivery.archive {
                     Entity::Room(_) => Anomaly::ReorderedRoomMessages,
                     Entity::User(_) if *from_same_device > position => Anomaly::ReorderedMessages,
@@ -378,13 +378,24 @@ impl Checker<'_> {
                         .entry(delivery.device)
                         .or_default()
                         .insert((&delivery.message, &delivery.stanza_id));
-                    if !is_new && !index.faults(index.round(*at)).into_iter().any(Fault::disturbs_links) {
+                    if !is_new
+                        && !self.is_reflection_of_resend(delivery)
+                        && !index.faults(index.round(*at)).into_iter().any(Fault::disturbs_links)
+                    {
                         self.report(Anomaly::DuplicatedDelivery, *at, format!("again: {delivery}"));
                     }
                 }
                 _ => {}
             }
         }
+    }
+
+    /// Returns whether a device is receiving a room message that it resent itself. The room answers each resend with
+    /// the stored message, which may therefore arrive late or twice.
+    fn is_reflection_of_resend(&self, delivery: &Delivery) -> bool {
+        let message = self.index.messages.get(&*delivery.message);
+        matches!(delivery.archive, Entity::Room(_))
+            && message.is_some_and(|message| message.is_resent && message.from == delivery.device)
     }
 
     /// No split-brain: a node that reaches neither its peers nor the database stops serving.
