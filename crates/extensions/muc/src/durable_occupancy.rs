@@ -43,7 +43,7 @@ pub(crate) struct DurableOccupants {
     local_sessions: BTreeSet<Jid>,
     /// Sessions added to `local_sessions` since the last diff.
     added_sessions: BTreeSet<Jid>,
-    /// Sessions awaiting adoption, with the deadline after which they are removed.
+    /// Detached sessions, such as those awaiting adoption, with the deadline after which they are removed.
     adoption_deadlines: BTreeMap<Jid, Instant>,
     /// The room that the rows belong to.
     room_id: Option<RoomId>,
@@ -125,6 +125,21 @@ impl DurableOccupants {
             self.adoption_deadlines.entry(session.clone()).or_insert(until);
         }
         is_durable
+    }
+
+    /// Detaches a session that may have missed messages. It is removed unless it recovers within `timeout`.
+    pub(crate) fn detach(&mut self, session: &Jid, timeout: Duration) {
+        let until = Instant::now() + timeout;
+        let deadline = self.adoption_deadlines.entry(session.clone()).or_insert(until);
+        *deadline = until.min(*deadline);
+    }
+
+    pub(crate) fn is_detached(&self, session: &Jid) -> bool {
+        self.adoption_deadlines.contains_key(session)
+    }
+
+    pub(crate) fn has_detached(&self) -> bool {
+        !self.adoption_deadlines.is_empty()
     }
 
     /// Cancels the session's adoption timeout. Returns whether one was running.
@@ -338,6 +353,7 @@ impl StoredSession {
             role: row.role,
             affiliation: row.affiliation,
             version: row.version,
+            is_present: false,
             presence,
         };
         Some(Self { session, is_durable })

@@ -144,6 +144,7 @@ impl FanOut<'_> {
                 .map(|occupant| (occupant.nick.as_str().to_owned(), occupant.version))
                 .collect(),
             recent_request_ids: self.recent_request_ids.clone(),
+            last_message: None,
             last_sequence: self.sequence,
         }
     }
@@ -158,6 +159,7 @@ impl FanOut<'_> {
             role: occupant.role.as_str().to_owned(),
             affiliation: affiliation.as_str().to_owned(),
             version: occupant.version,
+            is_present: false,
             presence: Stanza {
                 children: session.presence.clone(),
                 ..Stanza::presence(PresenceType::Available)

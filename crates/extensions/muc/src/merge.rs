@@ -9,7 +9,6 @@ use protocol::{
     Jid, PresenceType, Stanza,
     xep::muc::{Affiliation, Item, Role, user_element},
 };
-use storage::LogId;
 
 use crate::{
     message_log::LoggedMessage,
@@ -161,17 +160,16 @@ pub(crate) fn catch_up_notifications(
 
     // Replay missed messages. If the record has no sequence number yet, its occupants have just joined and receive the
     // join history instead.
-    let last_seen = LogId::from_raw(record.last_sequence);
     let missed = older_messages
         .iter()
         .chain(state.messages.iter())
-        .filter(|message| record.last_sequence > 0 && message.id > last_seen);
+        .filter(|message| record.has_missed(message));
     notifications.extend(missed.map(|message| Notification::broadcast(message.to_live(&state.jid))));
     notifications
 }
 
 /// Builds the unavailable presence for an occupant who was lost along with a node.
-fn unavailable(state: &RoomState, nick: &str, codes: &[u16], to: Vec<Jid>) -> Option<Notification> {
+pub(crate) fn unavailable(state: &RoomState, nick: &str, codes: &[u16], to: Vec<Jid>) -> Option<Notification> {
     let item = Item {
         affiliation: Some(Affiliation::None),
         role: Some(Role::None),

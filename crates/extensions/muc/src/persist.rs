@@ -7,9 +7,10 @@ use jiff::Timestamp;
 use protocol::{Jid, ns, stream::tree, xep::muc::Affiliation};
 use router::{Context, Trust};
 use storage::{
-    AppendFuture, ArchiveFilter, DestroyedRoom, PageEnd, RoomConfig, RoomId, RoomService, Storage, StorageError,
-    StoredMessage,
+    ArchiveFilter, DestroyedRoom, PageEnd, Provenance, RoomConfig, RoomId, RoomService, Storage, StorageError,
+    StoredMessage, WriteConditions,
 };
+use tokio::sync::oneshot;
 
 use crate::{
     affiliations::Affiliations,
@@ -28,6 +29,9 @@ use crate::{
 const HISTORY_DAYS: u32 = 1;
 /// Number of messages fetched per query. Kept small because messages can be large.
 const PAGE_SIZE: u32 = 50;
+
+/// Receives the result of a message's commit.
+pub(crate) type CommitReceiver = oneshot::Receiver<Result<(), StorageError>>;
 
 /// A room as read from the database.
 pub(crate) struct LoadedRoom {
@@ -170,7 +174,7 @@ fn has_other_changes(before: &RoomState, after: &RoomState, output: &Output) -> 
 /// Persists a request's state changes and output. Most requests write nothing.
 ///
 /// `stranger_domain` is the domain whose archive quota the message counts against, as returned by
-/// [`stranger_origin`].
+/// [`stranger_origin`]. The message is not stored if the incarnation `writer` has been fenced.
 pub(crate) async fn save(
     cx: &Context,
     room: RoomId,
@@ -178,6 +182,7 @@ pub(crate) async fn save(
     output: &Output,
     settings: &Settings,
     stranger_domain: Option<&str>,
+    writer: Option<u64>,
 ) -> Result<(), StorageError> {
     let storage = cx.storage();
     let rooms = cx.storage().rooms();
@@ -224,11 +229,11 @@ pub(crate) async fn save(
             .await?;
     }
 
-    let commit = append(cx, room, after, output, settings, stranger_domain)?;
+    let commit = append(cx, room, after, output, settings, stranger_domain, writer)?;
     let Some((commit, message)) = commit.zip(output.message.as_ref()) else {
         return Ok(());
     };
-    commit.await?;
+    commit.await.unwrap_or(Err(StorageError::Closed))?;
     if after.subject.as_ref().is_some_and(|subject| subject.id == message.id) {
         rooms.set_subject(room, &message.to_subject(&after.jid)).await?;
     }
@@ -239,7 +244,7 @@ pub(crate) async fn save(
 /// resolves on commit, or `None` if there is no message to store.
 ///
 /// `stranger_domain` is the domain whose archive quota the message counts against, as returned by
-/// [`stranger_origin`].
+/// [`stranger_origin`]. The message is not stored if the incarnation `writer` has been fenced.
 pub(crate) fn append(
     cx: &Context,
     room: RoomId,
@@ -247,7 +252,8 @@ pub(crate) fn append(
     output: &Output,
     settings: &Settings,
     stranger_domain: Option<&str>,
-) -> Result<Option<AppendFuture>, StorageError> {
+    writer: Option<u64>,
+) -> Result<Option<CommitReceiver>, StorageError> {
     let log = cx.storage().log();
     if let Some(message) = &output.ephemeral_message {
         log.publish(room_events::message(cx, &state.jid, message, false));
@@ -260,7 +266,18 @@ pub(crate) fn append(
         ..message.to_row(room, expiry(state, settings, log.clock().id_to_time(message.id)))
     };
     let event = room_events::message(cx, &state.jid, message, true);
-    log.append_with_events(row, Vec::from_iter(event)).map(Some)
+    let conditions = WriteConditions {
+        provenance: output.provenance.unwrap_or_else(|| Provenance::new(message.id)),
+        writer,
+        unless_duplicate: false,
+    };
+
+    let (sender, receiver) = oneshot::channel();
+    log.append_conditional(row, Vec::from_iter(event), conditions, move |result| {
+        // The room may have stopped.
+        let _ = sender.send(result);
+    })?;
+    Ok(Some(receiver))
 }
 
 /// Returns whether a change affects the bookmarks that the server adds automatically for users who belong to the room

@@ -7,9 +7,10 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use protocol::Jid;
+use storage::LogId;
 
 use crate::{
-    message_log::RequestId,
+    message_log::{LoggedMessage, RequestId},
     wire::{RecordDelta, Report, SessionRecord},
 };
 
@@ -33,6 +34,9 @@ pub(crate) struct Record {
     pub(crate) recent_request_ids: VecDeque<RequestId>,
     /// Sequence number of the last change applied.
     pub(crate) last_sequence: i64,
+    /// ID of the last archived message that the sessions have received, or that preceded their joins. Unlike
+    /// `last_sequence`, an expelled owner cannot advance it past its successor's messages.
+    pub(crate) last_message: Option<LogId>,
 }
 
 impl Record {
@@ -57,6 +61,19 @@ impl Record {
             push_recent(&mut self.recent_request_ids, request_id);
         }
         self.last_sequence = self.last_sequence.max(delta.last_sequence);
+        self.last_message = self.last_message.max(delta.last_message);
+    }
+
+    /// Returns the archive position after which the sessions need messages, or `None` if it is unknown.
+    pub(crate) fn position(&self) -> Option<LogId> {
+        let last_change = (self.last_sequence > 0).then(|| LogId::from_raw(self.last_sequence));
+        self.last_message.or(last_change)
+    }
+
+    /// Returns whether the sessions have yet to receive `message`.
+    pub(crate) fn has_missed(&self, message: &LoggedMessage) -> bool {
+        let is_imported = message.request_id.is_none() && message.id.raw() <= self.last_sequence;
+        !is_imported && self.position().is_some_and(|position| message.id > position)
     }
 
     /// Splits the record into one or more parts that each fit in a message.
@@ -79,15 +96,18 @@ impl Record {
             room: self.room,
             request_ids: self.recent_request_ids.iter().copied().collect(),
             last_sequence: self.last_sequence,
+            last_message: self.last_message,
             ..RecordDelta::default()
         };
         let parts = sessions.chain(visible).map(|delta| Report {
             delta,
             is_last_part: false,
+            oldest_unacked: None,
         });
         let last = Report {
             delta: last,
             is_last_part: true,
+            oldest_unacked: None,
         };
         parts.chain([last]).collect()
     }
@@ -123,6 +143,7 @@ mod tests {
             role: "participant".into(),
             affiliation: "none".into(),
             version: 1,
+            is_present: true,
             presence: Stanza::presence(PresenceType::Available),
         }
     }

@@ -13,8 +13,9 @@ use std::{
     time::Duration,
 };
 
-use protocol::{Jid, Kind, MessageType, Stanza};
+use protocol::{Jid, Kind, MessageType, PresenceType, Stanza};
 use router::{AckGuard, Context, FilterResult, WorkGuard, should_store};
+use storage::Provenance;
 use tokio::{
     sync::watch,
     time::{Instant, sleep, timeout_at},
@@ -33,7 +34,7 @@ use crate::{
     session_transfer::{ARRIVAL_TIMEOUT, ArrivalBuffers, departure},
     slow_readers::{self, SlowReaders},
     trust_level::is_limited_by_domain,
-    wire::{Delivery, Payload, Request, SessionRecord, Update},
+    wire::{Delivery, Payload, Report, Request, SessionRecord, Update},
 };
 
 /// Idle time after which an unused relay exits.
@@ -55,7 +56,7 @@ pub(crate) struct Relay {
     room: Jid,
     events: EventReceiver<RelayEvent>,
     owner: Owner,
-    /// This node's ID when it last sent its record to the owner. If the ID changes, the record must be sent again.
+    /// This node's ID when the relay last checked it. If the ID changes, the record must be sent again.
     reported_node: u64,
     record: Record,
     /// Requests that the owner has not acked yet, oldest first.
@@ -175,7 +176,10 @@ impl Relay {
 
     /// Returns whether the room task has exited and nothing on this node needs the room.
     fn can_exit(&self) -> bool {
-        matches!(self.owner, Owner::Unknown) && self.next_lookup.is_none() && self.is_unused()
+        matches!(self.owner, Owner::Unknown)
+            && self.next_lookup.is_none()
+            && self.is_unused()
+            && self.arrivals.is_empty()
     }
 
     fn is_unused(&self) -> bool {
@@ -184,6 +188,7 @@ impl Relay {
     }
 
     async fn handle(&mut self, event: RelayEvent) {
+        self.check_node_id();
         match event {
             RelayEvent::Stanza(stanza) => _ = self.forward(stanza).await,
             RelayEvent::Packet { node, payload } => self.receive(node, payload).await,
@@ -191,8 +196,7 @@ impl Relay {
             RelayEvent::EnsureOwner if matches!(self.owner, Owner::Unknown) => self.find_owner().await,
             RelayEvent::EnsureOwner => {}
             RelayEvent::ArrivalTimeout(session) => {
-                let stanzas = self.arrivals.end(&session);
-                self.send_all(&session, stanzas).await;
+                self.expire_arrival(session).await;
             }
             RelayEvent::Purge(jid) => self.notify_room(RoomEvent::Purge(jid)),
             RelayEvent::GroupsChanged(groups) => self.notify_room(RoomEvent::GroupsChanged(groups)),
@@ -204,6 +208,14 @@ impl Relay {
         }
         if self.handover_guard.is_some() && self.remote_sessions().next().is_none() {
             self.handover_guard = None;
+        }
+    }
+
+    /// Detects a rejoin before the router announces it. No request may be sent under the new ID ahead of the report and
+    /// the older requests.
+    fn check_node_id(&mut self) {
+        if self.cx.node() != self.reported_node {
+            self.on_nodes_changed();
         }
     }
 
@@ -244,9 +256,16 @@ impl Relay {
             ack_guard,
             reservation,
             screened_recipients,
+            identity,
         } = incoming;
-        let number = self.cx.storage().log().next_id().raw();
-        let request = Request {
+        self.check_node_id();
+
+        let receipt = self.cx.storage().log().next_id();
+        let number = receipt.raw();
+        let has_ended = |sender: &Jid| !is_remote(&self.cx, sender) && !is_present(&self.cx, sender);
+        let is_session_end =
+            stanza.kind == Kind::Presence(PresenceType::Unavailable) && stanza.from.as_ref().is_some_and(has_ended);
+        let mut request = Request {
             request_id: RequestId {
                 process_id: self.shared.process_id,
                 number,
@@ -254,8 +273,13 @@ impl Relay {
             stanza,
             is_node_closing: self.shared.is_draining() || !self.cx.is_active(),
             screened_recipients,
+            provenance: identity.map_or_else(|| Provenance::new(receipt), |identity| identity.provenance),
+            needs_lookup: identity.is_some_and(|identity| identity.needs_lookup),
+            is_retry: false,
+            is_session_end,
         };
         let payload = Payload::Request(request.clone());
+        request.is_retry = !matches!(self.owner, Owner::Unknown);
         self.unacked.push_back(UnackedRequest {
             request,
             ack_guard,
@@ -291,10 +315,15 @@ impl Relay {
             // Stale: the relay has already switched to another owner, possibly this node.
             (Payload::NotOwner, _) => {}
             (Payload::Claimed { is_retry }, Some(node)) => self.on_claimed(node, is_retry),
-            (Payload::Moved { session, from }, _) => self.begin_arrival(session, from),
+            (Payload::Moved { session }, _) => self.begin_arrival(session),
+            (Payload::MovedAway { session, to }, _) => self.confirm_delivery(session, to),
             (Payload::Delivered(session), _) => {
+                let next_node = self.arrivals.next_node(&session);
                 let stanzas = self.arrivals.complete(&session);
                 self.send_all(&session, stanzas).await;
+                if let Some(next_node) = next_node {
+                    self.confirm_delivery(session, next_node);
+                }
             }
             (payload, Some(node)) => {
                 let event = RoomEvent::Packet { node, payload };
@@ -354,6 +383,7 @@ impl Relay {
 
     fn on_nodes_changed(&mut self) {
         let has_new_id = self.cx.node() != self.reported_node;
+        self.reported_node = self.cx.node();
         match &self.owner {
             Owner::Local(_) => {
                 self.notify_room(RoomEvent::NodesChanged);
@@ -367,7 +397,9 @@ impl Relay {
         }
 
         self.owner = Owner::Unknown;
-        if let Some(next) = self.next_owner.take() {
+        if let Some(next) = self.next_owner.take()
+            && self.cx.nodes().contains(&next)
+        {
             return self.on_claimed(next, true);
         }
         if !self.is_unused() {
@@ -425,15 +457,27 @@ impl Relay {
     /// `is_requested` is set, meaning that the owner is waiting for it.
     fn report_to_owner(&mut self, is_requested: bool) {
         self.reported_node = self.cx.node();
+        for session in self.record.sessions.values_mut() {
+            session.is_present = is_present(&self.cx, &session.jid);
+        }
         let reports = match is_requested || !self.record.sessions.is_empty() {
             true => self.record.to_report(),
             false => Vec::new(),
         };
-        let reports = reports.into_iter().map(Payload::Report);
-        let requests = self
-            .unacked
-            .iter()
-            .map(|pending| Payload::Request(pending.request.clone()));
+        let oldest_unacked = self.unacked.front().map(|pending| pending.request.request_id.number);
+        let reports = reports.into_iter().map(|report| {
+            Payload::Report(Report {
+                oldest_unacked,
+                ..report
+            })
+        });
+        let requests = self.unacked.iter_mut().map(|UnackedRequest { request, .. }| {
+            // An earlier owner may have stored this request, or the client's resend of it.
+            request.needs_lookup |= request.is_retry || request.provenance.fingerprint != 0;
+            let payload = Payload::Request(request.clone());
+            request.is_retry = true;
+            payload
+        });
         let payloads: Vec<Payload> = reports.chain(requests).collect();
         for payload in payloads {
             if matches!(self.owner, Owner::Unknown) {
@@ -460,15 +504,17 @@ impl Relay {
     }
 
     /// Applies an update from the owner, delivers its stanzas, and releases the requests that it acks.
-    async fn deliver(&mut self, update: Update) {
+    async fn deliver(&mut self, mut update: Update) {
         if update.resets_record {
-            self.record = Record::default();
+            self.record = Record {
+                last_message: self.record.last_message,
+                ..Record::default()
+            };
         }
-        for session in &update.delta.removed_sessions {
-            self.on_session_left(session).await;
-        }
+        self.drop_responses_to_ended_sessions(&mut update);
         self.slow_readers.update(&update);
         self.record.apply(update.delta);
+        let detached = BTreeSet::from_iter(update.detached);
 
         self.backpressure.begin(&update.deliveries, Instant::now());
         let is_broadcast = |delivery: &Delivery| delivery.to.is_empty() && delivery.initiator.is_none();
@@ -476,7 +522,7 @@ impl Relay {
             .deliveries
             .chunk_by(|one, next| is_broadcast(one) && is_broadcast(next))
         {
-            self.deliver_batch(batch).await;
+            self.deliver_batch(batch, &detached).await;
         }
 
         let is_acked = |pending: &UnackedRequest| Some(pending.request.request_id.number) <= update.acked_up_to;
@@ -487,9 +533,24 @@ impl Relay {
         }
     }
 
+    /// Keeps the confirmation of an ended session's departure from reaching a new session with the same full JID.
+    fn drop_responses_to_ended_sessions(&self, update: &mut Update) {
+        let requests = self.unacked.iter().map(|pending| &pending.request);
+        for request in requests.take_while(|request| Some(request.request_id.number) <= update.acked_up_to) {
+            if request.is_session_end
+                && let Some(session) = &request.stanza.from
+                && is_present(&self.cx, session)
+            {
+                update
+                    .deliveries
+                    .retain(|delivery| delivery.to != std::slice::from_ref(session));
+            }
+        }
+    }
+
     /// Delivers stanzas that share the same recipients and initiator. Each client gets the whole batch in turn, so that
     /// it can be flushed in a single write.
-    async fn deliver_batch(&mut self, deliveries: &[Delivery]) {
+    async fn deliver_batch(&mut self, deliveries: &[Delivery], detached: &BTreeSet<Jid>) {
         let Some(Delivery { to, initiator, .. }) = deliveries.first() else {
             return;
         };
@@ -514,7 +575,8 @@ impl Relay {
                         continue;
                     }
                 }
-                if self.slow_readers.contains(&recipient) || self.arrivals.try_buffer(&recipient, stanza) {
+                let is_withheld = stanza.kind == Kind::Message(MessageType::Groupchat) && detached.contains(&recipient);
+                if is_withheld || self.slow_readers.contains(&recipient) || self.hold_back(&recipient, stanza).await {
                     continue;
                 }
                 self.backpressure.wait_for(&self.cx, &recipient).await;
@@ -522,7 +584,8 @@ impl Relay {
                     && self.record.sessions.contains_key(&recipient)
                     && slow_readers::is_slow(&self.cx, &recipient)
                 {
-                    self.remove_slow_reader(recipient.clone()).await;
+                    slow_readers::UNREAD_STANZAS.count_rejection();
+                    self.request_removal(recipient.clone()).await;
                     continue;
                 }
                 let stranger = match stranger {
@@ -568,7 +631,8 @@ impl Relay {
         }
     }
 
-    async fn remove_slow_reader(&mut self, client: Jid) {
+    /// Asks the room to remove `client` with status 333, and delivers nothing to it in the meantime.
+    async fn request_removal(&mut self, client: Jid) {
         let removal = ClientStanza::internal(slow_readers::removal_request(&client, &self.room));
         let number = self.forward(removal).await;
         self.slow_readers.add(client, number);
@@ -581,8 +645,8 @@ impl Relay {
     }
 
     /// Starts buffering stanzas for a session that has moved here, until its previous node finishes delivering.
-    fn begin_arrival(&mut self, session: Jid, from: u64) {
-        if !self.cx.nodes().contains(&from) || !self.arrivals.begin(&session) {
+    fn begin_arrival(&mut self, session: Jid) {
+        if !self.arrivals.begin(&session) {
             return;
         }
         let cx = self.cx.clone();
@@ -594,20 +658,49 @@ impl Relay {
         });
     }
 
-    /// Sends any stanzas buffered for a session that is no longer served through this node. If the session has moved,
-    /// notifies its new node that delivery is complete.
-    async fn on_session_left(&mut self, session: &Jid) {
-        let stanzas = self.arrivals.end(session);
-        self.send_all(session, stanzas).await;
-        let candidates = match self.shared.is_stopping() && is_remote(&self.cx, session) {
-            true => self.cx.nodes(),
-            false => Vec::from_iter(self.cx.session_node(session).filter(|node| *node != self.cx.node())),
-        };
-        for next in candidates {
-            let payload = Payload::Delivered(session.clone());
-            self.shared.send(&self.cx, next, &self.room, payload);
+    /// Returns whether `stanza` must not be delivered now, because older ones may still be on the previous node.
+    async fn hold_back(&mut self, session: &Jid, stanza: &Stanza) -> bool {
+        if !self.arrivals.contains(session) {
+            return false;
+        }
+        if self.arrivals.try_buffer(session, stanza) {
+            return true;
+        }
+        Box::pin(self.abandon_arrival(session.clone())).await;
+        self.slow_readers.contains(session)
+    }
+
+    async fn expire_arrival(&mut self, session: Jid) {
+        if self.arrivals.is_overdue(&session) {
+            self.abandon_arrival(session).await;
         }
     }
+
+    /// Stops waiting for a session's previous node. A local client has to rejoin and catch up from the archive.
+    async fn abandon_arrival(&mut self, session: Jid) {
+        let mut stanzas = self.arrivals.end(&session);
+        if !is_remote(&self.cx, &session) {
+            stanzas.retain(|stanza| stanza.kind != Kind::Message(MessageType::Groupchat));
+            self.request_removal(session.clone()).await;
+        }
+        self.send_all(&session, stanzas).await;
+    }
+
+    /// Tells a session's new node that this one has delivered everything, as soon as that is true.
+    fn confirm_delivery(&mut self, session: Jid, node: u64) {
+        if !self.arrivals.defer_confirmation(&session, node) {
+            self.shared
+                .send(&self.cx, node, &self.room, Payload::Delivered(session));
+        }
+    }
+}
+
+/// Returns whether this node has a live session with this full JID.
+fn is_present(cx: &Context, jid: &Jid) -> bool {
+    let sessions = cx.local_sessions(jid);
+    sessions
+        .iter()
+        .any(|session| session.jid == *jid && !session.has_ended())
 }
 
 /// Filters a stranger's stanza as if it had been sent to the client directly. The router cannot do this itself, because

@@ -7,7 +7,7 @@ use std::{collections::HashMap, sync::Arc};
 
 use parking_lot::Mutex;
 use protocol::{Jid, Stanza};
-use router::{AckGuard, Context, RoutingState, WorkGuard};
+use router::{AckGuard, Context, MessageIdentity, RoutingState, WorkGuard};
 use storage::GroupAffiliations;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
@@ -70,6 +70,8 @@ pub(crate) struct ClientStanza {
     pub(crate) reservation: Reservation,
     /// See [`RoutingState::screened_recipients`].
     pub(crate) screened_recipients: Vec<Jid>,
+    /// See [`RoutingState::identity`].
+    pub(crate) identity: Option<MessageIdentity>,
 }
 
 impl ClientStanza {
@@ -80,6 +82,7 @@ impl ClientStanza {
             ack_guard: None,
             reservation: Reservation::default(),
             screened_recipients: Vec::new(),
+            identity: None,
         }
     }
 }
@@ -115,6 +118,7 @@ impl Relays {
             stanza: flow.take_stanza(),
             reservation,
             screened_recipients: flow.screened_recipients().to_vec(),
+            identity: flow.identity,
         };
         self.send(cx, shared, room, RelayEvent::Stanza(stanza));
     }

@@ -13,7 +13,9 @@
 
 mod blocked;
 mod changes;
+mod duplicates;
 mod durable_occupants;
+mod gaps;
 mod grace;
 mod groups;
 mod memory;
@@ -30,7 +32,7 @@ use std::{
 
 use protocol::Jid;
 use router::{Context, WorkGuard};
-use storage::{GroupAffiliations, RoomId, StorageError};
+use storage::{GroupAffiliations, LogId, Provenance, RoomId, StorageError};
 use tokio::{
     sync::mpsc::{UnboundedSender, unbounded_channel},
     time::{Instant, sleep, sleep_until},
@@ -93,6 +95,8 @@ pub(crate) struct Room {
     cx: Context,
     shared: Arc<Shared>,
     claim: Box<dyn RoomClaim>,
+    /// The incarnation of this node that took the claim. The database rejects its messages once it is fenced.
+    writer: Option<u64>,
     events: EventReceiver<RoomEvent>,
     resyncs: resync::ResyncReceiver,
     state: RoomState,
@@ -111,6 +115,10 @@ pub(crate) struct Room {
     lagging_nodes: Vec<u64>,
     /// Request IDs of recently broadcast messages, for deduplication.
     recent_request_ids: VecDeque<RequestId>,
+    /// Recent messages that may be resends, whose originals could still arrive.
+    recent_resends: VecDeque<Provenance>,
+    /// ID of the newest archived message that is no longer pending, or zero if there is none.
+    last_message: LogId,
     /// Messages that were accepted and are waiting for their database commit.
     pending: PendingMessages,
     /// The occupant count shown to administrators.
@@ -161,6 +169,7 @@ impl Room {
             cx: cx.clone(),
             shared: Arc::clone(shared),
             claim,
+            writer: cx.storage().log().writer(),
             events,
             resyncs: shared.resync.subscribe(),
             state: RoomState::new(jid.clone(), Config::default(), Affiliations::default()),
@@ -171,6 +180,8 @@ impl Room {
             up_to_date_nodes: BTreeSet::new(),
             lagging_nodes: Vec::new(),
             recent_request_ids: VecDeque::new(),
+            recent_resends: VecDeque::new(),
+            last_message: LogId::from_raw(0),
             pending: PendingMessages::default(),
             occupant_count: shared.counts.entry(jid),
             history_reservation: shared.history_budget.add_room(),
@@ -201,7 +212,7 @@ impl Room {
         }
         drop(startup_guard);
 
-        while self.wait_until_active().await {
+        while self.wait_until_active().await && !self.has_lost_claim {
             tokio::select! {
                 biased;
                 () = self.claim.lost() => {}
@@ -242,7 +253,7 @@ impl Room {
     /// Returns whether the room was stopped, or does not exist and has no queued events.
     fn should_exit(&self) -> bool {
         let is_missing = self.room_id.is_none() && self.takeover.is_none();
-        self.is_stopped || is_missing && self.events.is_empty()
+        self.is_stopped || self.has_lost_claim || is_missing && self.events.is_empty()
     }
 
     /// Waits while this node is fenced off from the cluster, then returns whether it still owns the room.
@@ -274,6 +285,7 @@ impl Room {
             self.room_id = Some(room.id);
             self.recent_request_ids = room.recent_request_ids;
             self.state = room.state;
+            self.observe_history();
         }
         Ok(())
     }
@@ -301,6 +313,7 @@ impl Room {
                 | Payload::Update(_)
                 | Payload::NotOwner
                 | Payload::Moved { .. }
+                | Payload::MovedAway { .. }
                 | Payload::Delivered(_) => {}
             },
             RoomEvent::NodesChanged => self.on_nodes_changed().await,
@@ -334,7 +347,7 @@ impl Room {
 
     /// Records the current occupants for administrators and for the next owner node.
     fn record_occupants(&mut self) {
-        if !self.is_stopped {
+        if !self.is_stopped && !self.has_lost_claim {
             self.store_occupants();
         }
         self.occupant_count.set(self.state.occupants.len());
@@ -350,6 +363,7 @@ impl Room {
     async fn tick(&mut self) {
         self.flush_pending().await;
         self.retry_report_requests().await;
+        self.check_for_orphans().await;
         self.remove_unadopted_sessions().await;
         self.expire_grace_period().await;
         self.refresh_groups().await;

@@ -97,6 +97,8 @@ pub(crate) struct Output {
     pub(crate) notifications: Vec<Notification>,
     /// Message to store before any notification is sent.
     pub(crate) message: Option<Arc<LoggedMessage>>,
+    /// Identifies `message` across resends. `None` if no node forwarded it.
+    pub(crate) provenance: Option<storage::Provenance>,
     /// Message that is not stored but still produces an event for integrations.
     pub(crate) ephemeral_message: Option<Box<LoggedMessage>>,
     /// Set if the sender's message is broadcast, whether or not it is stored. Used for deduplication.

@@ -42,7 +42,7 @@ use crate::{
     rate_limits::RateLimiters,
     relay_registry::{RelayEvent, Relays},
     room::RoomResync,
-    session_transfer::is_arrival,
+    session_transfer::{expected_nick, is_arrival},
     settings::LiveSettings,
     trust_level::is_limited_by_domain,
     unloaded,
@@ -407,8 +407,8 @@ impl Shared {
     /// Passes a peer's packet to the room's relay, or replies directly if this node has none.
     fn receive_packet(self: &Arc<Self>, cx: &Context, node: u64, Packet { room, payload }: Packet) {
         let response = match &payload {
-            // An update may be for a session that has just moved here, so start a relay if necessary.
-            Payload::Update(_) => {
+            // These may concern a session that has just moved, so start a relay if necessary.
+            Payload::Update(_) | Payload::Moved { .. } | Payload::MovedAway { .. } | Payload::Delivered(_) => {
                 let event = RelayEvent::Packet {
                     node: Some(node),
                     payload,
@@ -420,7 +420,7 @@ impl Shared {
                 ..Report::default()
             })),
             Payload::Request(_) | Payload::Report(_) => Some(Payload::NotOwner),
-            Payload::NotOwner | Payload::Moved { .. } | Payload::Delivered(_) => None,
+            Payload::NotOwner => None,
         };
         let event = RelayEvent::Packet {
             node: Some(node),
@@ -477,7 +477,8 @@ impl Service for Rooms {
         if is_join {
             self.check_room_limit(cx, &flow.stanza)?;
         }
-        if !is_running && !is_join && unloaded::handle(cx, shared, &room, &flow.stanza).await {
+        let starts_room = is_join || expected_nick(&flow.stanza).is_some();
+        if !is_running && !starts_room && unloaded::handle(cx, shared, &room, &flow.stanza).await {
             return Ok(());
         }
 

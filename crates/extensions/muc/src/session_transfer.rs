@@ -7,6 +7,7 @@
 //!
 //! Room stanzas may still be in flight through the previous node at that point. To keep them from being overtaken, the
 //! new node's relay buffers later stanzas until the previous node's relay confirms that it has delivered everything.
+//! Without that confirmation the session may have a gap, so it is removed from the room with status 333.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -14,13 +15,14 @@ use std::{
 };
 
 use protocol::{Element, Jid, Kind, PresenceType, Stanza};
-use router::{Context, Session};
+use router::{Context, JoinState, Session};
+use tokio::time::Instant;
 
 use crate::Rooms;
 
-/// Time to wait for the previous node to finish delivering. After that, stanzas may be reordered.
-pub(crate) const ARRIVAL_TIMEOUT: Duration = Duration::from_secs(3);
-/// Maximum number of stanzas buffered per session. Additional stanzas are delivered out of order.
+/// Time to wait for the previous node to finish delivering.
+pub(crate) const ARRIVAL_TIMEOUT: Duration = Duration::from_secs(5);
+/// Maximum number of stanzas buffered per session. An overflow has the same effect as a timeout.
 const MAX_STANZAS: usize = 1000;
 /// Maximum size of the stanzas buffered per session.
 const MAX_BYTES: usize = 1 << 20;
@@ -29,6 +31,7 @@ const MAX_EARLY_CONFIRMATIONS: usize = 1000;
 /// Namespace of the markers that an arrival can carry.
 const NS: &str = "urn:hearth:room";
 const PERSISTED_MARKER: &str = "recorded";
+const OCCUPANT_MARKER: &str = "occupant";
 const DEPARTURE_MARKER: &str = "departing";
 
 impl Rooms {
@@ -42,8 +45,18 @@ impl Rooms {
 
     /// Notifies a session's rooms that it has moved to this node.
     pub(crate) async fn announce_arrival(&self, cx: &Context, session: &Session) {
+        let mut confirmed = session.joined_rooms();
+        // A session that was restored from the database rejoins its rooms by itself.
+        confirmed.retain(|joined| joined.standing == JoinState::Occupant && !session.is_hibernating());
         for room in self.joined_rooms(session) {
-            cx.send(arrival(&session.jid, room)).await;
+            let joined = confirmed
+                .iter()
+                .find(|joined| joined.occupant.bare_str() == room.as_str());
+            let mut stanza = arrival(&session.jid, room);
+            if let Some(nick) = joined.and_then(|joined| joined.occupant.resource()) {
+                stanza = stanza.child(&Element::new(OCCUPANT_MARKER, NS).attr("nick", nick));
+            }
+            cx.send(stanza).await;
         }
     }
 }
@@ -56,6 +69,18 @@ fn arrival(session: &Jid, room: Jid) -> Stanza {
 /// Returns whether `stanza` only announces which node its sender is on.
 pub(crate) fn is_arrival(stanza: &Stanza) -> bool {
     stanza.kind == Kind::Presence(PresenceType::Probe)
+}
+
+/// Returns the nickname under which the sender of an [arrival](is_arrival) believes it is in the room.
+pub(crate) fn expected_nick(stanza: &Stanza) -> Option<String> {
+    if !is_arrival(stanza) {
+        return None;
+    }
+    stanza
+        .find(OCCUPANT_MARKER, NS)?
+        .to_element()
+        .get("nick")
+        .map(str::to_owned)
 }
 
 /// Returns whether an [arrival](is_arrival) marks its session as stored in the database.
@@ -87,6 +112,9 @@ pub(crate) struct ArrivalBuffers {
 struct Buffer {
     stanzas: Vec<Stanza>,
     bytes: usize,
+    deadline: Option<Instant>,
+    /// The node that the session has since moved on to, which awaits this node's confirmation.
+    next_node: Option<u64>,
 }
 
 impl ArrivalBuffers {
@@ -95,11 +123,39 @@ impl ArrivalBuffers {
         if self.early_confirmations.remove(session) {
             return false;
         }
-        self.buffers.entry(session.clone()).or_default();
+        self.buffers.entry(session.clone()).or_default().deadline = Some(Instant::now() + ARRIVAL_TIMEOUT);
         true
     }
 
-    /// Buffers `stanza` if it must be held back. Returns `false` if the caller should deliver it now.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.buffers.is_empty() && self.early_confirmations.is_empty()
+    }
+
+    pub(crate) fn contains(&self, session: &Jid) -> bool {
+        self.buffers.contains_key(session)
+    }
+
+    /// Returns whether the session's latest move has timed out.
+    pub(crate) fn is_overdue(&self, session: &Jid) -> bool {
+        let deadline = self.buffers.get(session).and_then(|buffer| buffer.deadline);
+        deadline.is_some_and(|deadline| deadline <= Instant::now())
+    }
+
+    /// Records that a session has moved on to `node`. Returns `false` if this node is not buffering for it.
+    pub(crate) fn defer_confirmation(&mut self, session: &Jid, node: u64) -> bool {
+        let Some(buffer) = self.buffers.get_mut(session) else {
+            return false;
+        };
+        buffer.next_node = Some(node);
+        true
+    }
+
+    /// Returns the node whose confirmation was deferred.
+    pub(crate) fn next_node(&self, session: &Jid) -> Option<u64> {
+        self.buffers.get(session)?.next_node
+    }
+
+    /// Buffers `stanza`. Returns `false` if the session has no buffer, or its buffer is full.
     pub(crate) fn try_buffer(&mut self, session: &Jid, stanza: &Stanza) -> bool {
         let Some(buffer) = self.buffers.get_mut(session) else {
             return false;

@@ -52,7 +52,6 @@ impl SlowReaders {
 
     /// Suspends delivery to `client` until the removal `request` has been handled.
     pub(crate) fn add(&mut self, client: Jid, request: i64) {
-        UNREAD_STANZAS.count_rejection();
         self.pending_removals.insert(client, request);
     }
 

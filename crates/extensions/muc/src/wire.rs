@@ -9,11 +9,13 @@
 //! | [`Payload::Update`] | owner | Carries stanzas to deliver, record changes and acks. |
 //! | [`Payload::NotOwner`] | any node | States that the sender does not, or no longer does, own the room. |
 //! | [`Payload::Moved`] | owner | Assigns a session to the receiving node. |
+//! | [`Payload::MovedAway`] | owner | Follows the last update for a session on its previous node. |
 //! | [`Payload::Delivered`] | the session's previous node | Confirms that all earlier stanzas were delivered. |
 
 use protocol::{Jid, Stanza};
 use router::MAX_SERVICE_MESSAGE;
 use serde::{Deserialize, Serialize};
+use storage::{LogId, Provenance};
 
 use crate::{message_log::RequestId, service::NAME};
 
@@ -64,8 +66,12 @@ pub(crate) enum Payload {
     Moved {
         #[serde(with = "jid")]
         session: Jid,
-        /// The session's previous node.
-        from: u64,
+    },
+    MovedAway {
+        #[serde(with = "jid")]
+        session: Jid,
+        /// The session's new node.
+        to: u64,
     },
     Delivered(#[serde(with = "jid")] Jid),
 }
@@ -81,6 +87,14 @@ pub(crate) struct Request {
     /// See [`router::RoutingState::screened_recipients`].
     #[serde(with = "jids")]
     pub(crate) screened_recipients: Vec<Jid>,
+    /// Identifies a message across resends by its client and by the relay.
+    pub(crate) provenance: Provenance,
+    /// Whether the archive may already hold this message.
+    pub(crate) needs_lookup: bool,
+    /// Whether the relay has sent this request before, so that its sender may have moved since.
+    pub(crate) is_retry: bool,
+    /// Whether this is the unavailable presence of a local session that has ended.
+    pub(crate) is_session_end: bool,
 }
 
 /// One part of a node's record, sent to the owner node.
@@ -89,6 +103,8 @@ pub(crate) struct Report {
     pub(crate) delta: RecordDelta,
     /// Whether this is the final part.
     pub(crate) is_last_part: bool,
+    /// Number of the first request that the relay resends after the report.
+    pub(crate) oldest_unacked: Option<i64>,
 }
 
 /// Record changes and stanzas that the owner node sends to a relay.
@@ -99,6 +115,9 @@ pub(crate) struct Update {
     /// Changes to the relay's record, applied before the deliveries.
     pub(crate) delta: RecordDelta,
     pub(crate) deliveries: Vec<Delivery>,
+    /// Sessions that must not receive the groupchat messages among the deliveries, because they missed earlier ones.
+    #[serde(with = "jids")]
+    pub(crate) detached: Vec<Jid>,
     /// Cumulative ack: all of the node's requests up to this number have been handled.
     pub(crate) acked_up_to: Option<i64>,
 }
@@ -134,6 +153,8 @@ pub(crate) struct RecordDelta {
     pub(crate) request_ids: Vec<RequestId>,
     /// Sequence number of the last included change, which doubles as its timestamp.
     pub(crate) last_sequence: i64,
+    /// The node's new position in the room's archive.
+    pub(crate) last_message: Option<LogId>,
 }
 
 /// The data that a new owner node needs to restore a session and its occupant.
@@ -150,6 +171,8 @@ pub(crate) struct SessionRecord {
     /// The session's latest presence.
     #[serde(with = "stanza")]
     pub(crate) presence: Stanza,
+    /// Whether the session exists on the reporting node. Meaningful only in a report.
+    pub(crate) is_present: bool,
 }
 
 impl RecordDelta {
@@ -255,6 +278,7 @@ mod tests {
             role: "participant".into(),
             affiliation: "none".into(),
             version: i64::MAX,
+            is_present: true,
             presence: stanza("<presence><show>xa</show></presence>"),
         };
         let request_id = RequestId {
@@ -271,21 +295,24 @@ mod tests {
                 removed_nicks: vec!["hag".into()],
                 request_ids: vec![request_id],
                 last_sequence: 8,
+                last_message: Some(LogId::from_raw(6)),
             },
             deliveries: vec![Delivery {
                 stanza: stanza("<message type='groupchat'><body>&lt;&amp;></body></message>"),
                 to: vec![room.clone()],
                 initiator: Some("hag66@shakespeare.lit/pda".parse().unwrap()),
             }],
+            detached: vec![room.clone()],
             acked_up_to: Some(9),
         };
         for payload in [
             Payload::Update(update),
             Payload::Claimed { is_retry: true },
             Payload::NotOwner,
-            Payload::Moved {
+            Payload::Moved { session: room.clone() },
+            Payload::MovedAway {
                 session: room.clone(),
-                from: 7,
+                to: 7,
             },
             Payload::Delivered(room.clone()),
         ] {

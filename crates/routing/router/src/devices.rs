@@ -178,7 +178,8 @@ impl Session {
     }
 
     /// Returns the session's joined rooms, for handover to another node.
-    pub(crate) fn joined_rooms(&self) -> Vec<JoinedRoom> {
+    #[must_use]
+    pub fn joined_rooms(&self) -> Vec<JoinedRoom> {
         self.device
             .get()
             .map(|device| device.joined_rooms())

@@ -45,6 +45,7 @@ impl Room {
             &output,
             &settings,
             stranger_domain,
+            self.writer,
         )
         .await;
         saved.map_err(|error| self.storage_error(error))?;
@@ -52,6 +53,9 @@ impl Room {
             archive.message_archived(&self.cx, room_id, message.stanza.size(), stranger_domain.is_some());
         }
 
+        if let Some(message) = &output.message {
+            self.last_message = message.id;
+        }
         let before = std::mem::replace(&mut self.state, after);
         if output.destruction.is_some() {
             self.room_id = None;
@@ -69,8 +73,14 @@ impl Room {
     }
 
     /// Maps a storage failure to the stanza error returned to the sender.
-    pub(super) fn storage_error(&self, error: StorageError) -> StanzaError {
+    ///
+    /// A fenced write silences and stops the room instead, so the relay resends the request to the next owner.
+    pub(super) fn storage_error(&mut self, error: StorageError) -> StanzaError {
         match error {
+            StorageError::Fenced => {
+                self.has_lost_claim = true;
+                Condition::ServiceUnavailable.into()
+            }
             StorageError::Full | StorageError::Closed => StanzaError::with_text(
                 Condition::ResourceConstraint,
                 "the server's database is overloaded; try again later",
@@ -174,6 +184,8 @@ impl Room {
         for update in &mut updates {
             update.delta.room = self.room_id.map(RoomId::get);
         }
+        self.stamp_positions(&mut updates);
+        self.withhold_from_detached(node, &mut updates);
 
         let was_lagging = self.lagging_nodes.contains(&node);
         let mut updates = updates.into_iter();

@@ -68,7 +68,9 @@ impl Room {
         // Determine which occupants the restored sessions last saw. The database lags slightly behind the nodes, so
         // prefer the most recent record if there is one.
         let non_empty_records = records.values().filter(|record| !record.sessions.is_empty());
-        let (seen_versions, last_sequence) = match non_empty_records.max_by_key(|record| record.last_sequence) {
+        let latest = non_empty_records.max_by_key(|record| record.last_sequence);
+        let last_message = latest.and_then(|record| record.last_message);
+        let (seen_versions, last_sequence) = match latest {
             Some(record) => (record.visible_occupants.clone(), record.last_sequence),
             None => (visible.clone(), 0),
         };
@@ -77,7 +79,12 @@ impl Room {
         let password = password_digest(&self.state);
         for mut session in stored.into_iter().filter(|row| row.is_durable).map(|row| row.session) {
             let is_reported = self.state.occupants.by_session(&session.jid).is_some();
-            if !is_reported || self.shared.is_gone(&self.cx, &session.jid) {
+            // A node that has just rejoined may report its sessions before it has republished them.
+            let is_present = records
+                .values()
+                .filter_map(|record| record.sessions.get(&session.jid))
+                .any(|reported| reported.is_present);
+            if !is_reported || !is_present && self.shared.is_gone(&self.cx, &session.jid) {
                 self.durable_occupants.await_adoption(&session.jid);
             }
             if is_reported {
@@ -99,6 +106,7 @@ impl Room {
 
         let local_record = records.entry(local_node).or_default();
         if local_record.sessions.is_empty() {
+            local_record.last_message = last_message;
             (local_record.visible_occupants, local_record.last_sequence) = (seen_versions, last_sequence);
         }
         local_record.sessions.extend(unreported);
@@ -126,7 +134,7 @@ impl Room {
         let _ = timeout(STORE_TIMEOUT, flush).await;
     }
 
-    /// Removes sessions whose node failed and that no other node restored in time.
+    /// Removes [detached](super::gaps) sessions that did not recover in time.
     pub(super) async fn remove_unadopted_sessions(&mut self) {
         let overdue = self.durable_occupants.take_overdue();
         if !overdue.is_empty() {

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use storage::{ArchiveFilter, LogId};
+use storage::ArchiveFilter;
 
 use super::Room;
 use crate::{
@@ -11,6 +11,14 @@ use crate::{
     record::{MAX_RECENT_REQUESTS, Record},
     state::HistoryCache,
 };
+
+/// Missed messages that precede the history cache.
+#[derive(Default)]
+pub(super) struct OlderMessages {
+    pub(super) messages: Vec<Arc<LoggedMessage>>,
+    /// Whether the oldest ones are missing, because there were too many or the database failed.
+    pub(super) is_truncated: bool,
+}
 
 impl Room {
     /// Evicts the oldest cached messages if the room exceeds its share of the budget.
@@ -27,32 +35,34 @@ impl Room {
     /// shows how far one node got.
     ///
     /// Even a short outage can cause such a gap, because a busy room can turn over its entire cache within a second.
-    pub(super) async fn load_missed_messages(&self, records: &[&Record]) -> Vec<Arc<LoggedMessage>> {
-        let last_sequences = records
-            .iter()
-            .map(|record| record.last_sequence)
-            .filter(|last| *last > 0);
+    pub(super) async fn load_missed_messages(&self, records: &[&Record]) -> OlderMessages {
         let filter = ArchiveFilter {
-            after: last_sequences.min().map(LogId::from_raw),
+            after: records.iter().copied().filter_map(Record::position).min(),
             before: self.state.messages.iter().next().map(|oldest| oldest.id),
             ..ArchiveFilter::default()
         };
         let Some(room_id) = self.room_id else {
-            return Vec::new();
+            return OlderMessages::default();
         };
-        let has_gap = filter.after.is_some() && filter.after < filter.before;
+        let has_gap = filter
+            .after
+            .is_some_and(|after| after < filter.before.unwrap_or(self.last_message));
         if !has_gap {
-            return Vec::new();
+            return OlderMessages::default();
         }
 
         let result = persist::newest_messages(self.cx.storage(), room_id, filter, MAX_RECENT_REQUESTS).await;
-        if !matches!(result, Ok((_, true))) {
+        let is_truncated = !matches!(result, Ok((_, true)));
+        if is_truncated {
             tracing::warn!(
                 target: "muc", room = %self.state.jid, error = result.as_ref().err().map(tracing::field::display),
                 "failed to replay all missed room messages to a node; they remain in the archive"
             );
         }
-        result.map(|(messages, _)| messages.into()).unwrap_or_default()
+        OlderMessages {
+            messages: result.map(|(messages, _)| messages.into()).unwrap_or_default(),
+            is_truncated,
+        }
     }
 
     /// Refills the history cache from the database if it was trimmed.

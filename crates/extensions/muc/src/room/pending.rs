@@ -16,7 +16,7 @@ use std::{
 
 use protocol::{Kind, MessageType, Stanza, StanzaError};
 use router::WorkGuard;
-use storage::{AppendFuture, LogId, RoomId, StorageError};
+use storage::{LogId, Provenance, RoomId, StorageError};
 
 use super::Room;
 use crate::{
@@ -31,7 +31,7 @@ use crate::{
 /// Maximum number of pending messages.
 ///
 /// After a failover, the senders' nodes resend all pending messages, some of which may already be stored. The node that
-/// takes over the room recognizes these duplicates only if they fit in the history that it loads.
+/// takes over the room should find these in the history that it loads.
 const MAX_PENDING: usize = MAX_CACHED_MESSAGES / 3;
 /// Total size at which the pipeline stops accepting messages.
 const MAX_PENDING_BYTES: usize = MAX_CACHED_BYTES / 8;
@@ -57,6 +57,7 @@ struct PendingMessage {
     /// Node and number of the request to ack.
     request: (u64, i64),
     request_id: Option<RequestId>,
+    provenance: Option<Provenance>,
     notifications: Vec<Notification>,
     /// The logged message, and whether it counts against the archive quota for strangers.
     log_entry: Option<(Arc<LoggedMessage>, bool)>,
@@ -66,7 +67,7 @@ struct PendingMessage {
 
 /// Progress of a message's database write.
 enum CommitState {
-    Waiting(AppendFuture),
+    Waiting(persist::CommitReceiver),
     Done(Result<(), StorageError>),
 }
 
@@ -79,6 +80,12 @@ impl PendingMessages {
         self.messages.len() >= MAX_PENDING || self.bytes >= MAX_PENDING_BYTES
     }
 
+    /// Returns whether `message` duplicates a pending one.
+    pub(super) fn has_duplicate(&self, message: &Provenance) -> bool {
+        let mut pending = self.messages.iter().filter_map(|pending| pending.provenance);
+        pending.any(|pending| message.duplicates(&pending))
+    }
+
     /// Waits until the oldest message's commit completes, or forever if the queue is empty. Cancel-safe.
     pub(super) async fn ready(&mut self) {
         poll_fn(|cx| self.poll_first(cx)).await;
@@ -89,7 +96,7 @@ impl PendingMessages {
             return Poll::Pending;
         };
         if let CommitState::Waiting(appended) = &mut first.commit {
-            first.commit = CommitState::Done(ready!(Pin::new(appended).poll(cx)));
+            first.commit = CommitState::Done(ready!(Pin::new(appended).poll(cx)).unwrap_or(Err(StorageError::Closed)));
         }
         Poll::Ready(())
     }
@@ -130,7 +137,6 @@ impl Room {
         (stanza, sequence): (&Stanza, LogId),
         request: (u64, i64),
     ) -> Result<(), StanzaError> {
-        let log = self.cx.storage().log();
         let stranger_domain = persist::stranger_origin(&self.cx, &after, &output);
         let appended = persist::append(
             &self.cx,
@@ -139,6 +145,7 @@ impl Room {
             &output,
             &self.shared.settings.load(),
             stranger_domain,
+            self.writer,
         );
         let appended = appended.map_err(|error| self.storage_error(error))?;
         let commit = appended.map_or(CommitState::Done(Ok(())), CommitState::Waiting);
@@ -152,12 +159,13 @@ impl Room {
             sequence,
             request,
             request_id: output.broadcast_request_id,
+            provenance: output.provenance,
             notifications: output.notifications,
             log_entry: output.message.map(|message| (message, is_stranger)),
             work: self.cx.begin_work(),
         });
         if self.pending.is_full() {
-            log.commit_soon();
+            self.cx.storage().log().commit_soon();
         }
         Ok(())
     }
@@ -210,6 +218,9 @@ impl Room {
         let mut notifications = Vec::new();
         let mut work_guards = Vec::new();
         for message in messages {
+            if message.log_entry.is_some() {
+                self.last_message = message.sequence;
+            }
             if let Some(((stored, is_stranger), room_id)) = message.log_entry.as_ref().zip(self.room_id)
                 && let Some(archive) = self.shared.archive.get()
             {

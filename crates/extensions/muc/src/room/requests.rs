@@ -1,7 +1,8 @@
 //! Processes one stanza that a node has forwarded to the room: deduplication, rate limiting, lookups, dispatch and
 //! commit.
 //!
-//! The forwarding node resends a stanza until the room acks it, so every path through this module ends in an ack.
+//! The forwarding node resends a stanza until the room acks it, so every path through this module ends in an ack,
+//! unless this node has lost the room.
 
 use std::sync::Arc;
 
@@ -9,20 +10,19 @@ use protocol::{Condition, Jid, Kind, Stanza, StanzaError};
 use router::catch_panic;
 use tokio::time::Instant;
 
-use super::{Room, UNLOCK_TIMEOUT};
+use super::{Room, UNLOCK_TIMEOUT, gaps::RECOVERY_TIMEOUT};
 use crate::{
     administration::is_service,
     creation::{self, NewRoom},
     durable_occupancy::is_remote,
     handlers::needs_older_history,
-    list_quota, lookups,
-    message_log::RequestId,
-    notification::Recipients,
+    list_quota, lookups, merge,
+    notification::{Recipients, status},
     persist, policy_hooks,
     rate_limits::{Traffic, TrafficClass},
     request::{IqRequest, MessageRequest, PresenceRequest, Request},
     room_request::{Output, RoomRequest},
-    session_transfer::{is_arrival, is_departure, marks_persisted},
+    session_transfer::{expected_nick, is_arrival, is_departure, marks_persisted},
     trust_level::TrustLevel,
     unloaded::is_join,
     wire,
@@ -31,17 +31,16 @@ use crate::{
 impl Room {
     /// Handles a request unless it is a duplicate, and acks it either way.
     pub(super) async fn handle_request(&mut self, node: u64, request: wire::Request) {
-        let wire::Request {
-            request_id,
-            stanza,
-            is_node_closing,
-            screened_recipients,
-        } = request;
-        if is_node_closing {
+        let request_id = request.request_id;
+        let stanza = &request.stanza;
+        if request.is_node_closing {
             self.start_grace_period();
         }
-        if !self.can_pipeline(node, request_id, &stanza) {
+        if !self.can_pipeline(node, request_id, stanza) {
             self.flush_pending().await;
+        }
+        if self.has_lost_claim {
+            return;
         }
 
         let is_duplicate = self
@@ -52,52 +51,67 @@ impl Room {
             Some(sender) if !is_duplicate && !self.recent_request_ids.contains(&request_id) => sender.clone(),
             _ => {
                 self.flush_pending().await;
+                // The previous owner's row may be visible but not yet replicated. The lookup waits for that.
+                if !is_duplicate && let Err(error) = self.find_original(node, &request).await {
+                    return self.reject(stanza, &error, (node, request_id.number));
+                }
                 return self.send_ack(node, request_id.number);
             }
         };
 
         // Departures and arrivals are internal stanzas that move a session between nodes; see the `session_transfer`
         // module.
-        if is_departure(&stanza) {
+        if is_departure(stanza) {
             self.adopt_remote_session(&sender, node);
             return self.send_ack(node, request_id.number);
         }
-        if is_arrival(&stanza) || is_join(&stanza) {
-            self.durable_occupants.mark_adopted(&sender);
-        }
-        // Trust an arrival over the local session table: the new node may learn of a move before this node does.
-        let is_on_node = is_arrival(&stanza) || self.cx.session_node(&sender) == Some(node);
         let recorded_node = self.state.occupants.session_node(&sender);
-        if is_on_node && recorded_node.is_some_and(|recorded_node| recorded_node != node) {
+        let is_elsewhere = recorded_node.is_some_and(|recorded_node| recorded_node != node);
+        let current_node = self.cx.session_node(&sender);
+        if request.is_session_end && is_elsewhere && current_node == recorded_node {
+            // A new session with the same full JID has taken this one's place in the room.
+            return self.send_ack(node, request_id.number);
+        }
+        // Trust a fresh arrival over the local session table: the new node may learn of a move before this node does.
+        let may_be_stale = request.is_retry && current_node == recorded_node;
+        if is_elsewhere && (current_node == Some(node) || is_arrival(stanza) && !may_be_stale) {
             self.move_session(&sender, node);
         }
-        if is_arrival(&stanza) {
-            if recorded_node.is_some() && marks_persisted(&stanza) && !is_remote(&self.cx, &sender) {
+        if is_join(stanza) {
+            self.durable_occupants.mark_adopted(&sender);
+        }
+        if is_arrival(stanza) {
+            if recorded_node.is_none()
+                && let Some(nick) = expected_nick(stanza)
+            {
+                // The room lost the session along with its previous node, and the client does not know.
+                let codes = [status::SELF, status::TECHNICAL_PROBLEM];
+                let removal = merge::unavailable(&self.state, &nick, &codes, vec![sender]);
+                return self.respond(Vec::from_iter(removal), (node, request_id.number));
+            }
+            if self.durable_occupants.is_detached(&sender) {
+                self.durable_occupants.detach(&sender, RECOVERY_TIMEOUT);
+            }
+            if recorded_node.is_some() && marks_persisted(stanza) && !is_remote(&self.cx, &sender) {
                 self.durable_occupants.add_session(&sender);
             }
             return self.send_ack(node, request_id.number);
         }
 
         // Respond even after a panic, or the stanza would be resent to the next node that runs the room.
-        if let Err(error) = catch_panic(self.try_handle(node, request_id, &sender, &stanza, &screened_recipients)).await
-        {
+        if let Err(error) = catch_panic(self.try_handle(node, &sender, &request)).await {
             self.flush_pending().await;
             // Clean up first: the sender may retry immediately and must not find a half-created room.
             self.delete_if_abandoned().await;
-            self.reject(&stanza, &error, (node, request_id.number));
+            self.reject(stanza, &error, (node, request_id.number));
         }
         self.refresh_groups().await;
         self.delete_if_abandoned().await;
     }
 
-    async fn try_handle(
-        &mut self,
-        node: u64,
-        request_id: RequestId,
-        sender: &Jid,
-        stanza: &Stanza,
-        screened_recipients: &[Jid],
-    ) -> Result<(), StanzaError> {
+    async fn try_handle(&mut self, node: u64, sender: &Jid, forwarded: &wire::Request) -> Result<(), StanzaError> {
+        let request_id = forwarded.request_id;
+        let stanza = &forwarded.stanza;
         let cx = self.cx.clone();
         let shared = Arc::clone(&self.shared);
         let room = self.state.jid.clone();
@@ -126,10 +140,17 @@ impl Room {
         }
 
         let request = request?;
-        policy_hooks::check_recipient(&self.state, stanza, screened_recipients)?;
+        if let Some(id) = self.find_original(node, forwarded).await? {
+            self.reflect_original(node, sender, forwarded, id).await;
+            return Ok(());
+        }
+        policy_hooks::check_recipient(&self.state, stanza, &forwarded.screened_recipients)?;
         let may_pipeline = matches!(request, Request::Message(MessageRequest::Groupchat)) && !self.has_stale_groups;
         if !may_pipeline {
             self.flush_pending().await;
+        }
+        if self.has_lost_claim {
+            return Ok(());
         }
         // Fail early to avoid wasted work. The tokens are charged only after the permission checks pass.
         let costs = shared.rate_limiters.forwarding_costs(&traffic, &request);
@@ -204,6 +225,7 @@ impl Room {
             cx.record_limit_hit(sender, limit);
         }
         let mut output = output?;
+        output.provenance = Some(forwarded.provenance);
 
         // Attribute a stranger's response to that stranger, so that it counts against the space that the stranger may
         // use in the local recipient's inbox. A response bound for a remote server counts against the requester

@@ -1,11 +1,13 @@
 //! Room failover and recovery from node loss.
 //!
-//! **Invariant:** a change of owner never removes an occupant whose node is alive.
+//! **Invariant:** a change of owner removes an occupant whose node is alive only if its [gap](super::gaps) cannot be
+//! filled.
 //!
 //! One node owns a room, and every node with occupants keeps a [`Record`] of what they have seen. When the owner fails:
 //!
 //! 1. The new owner asks every node to *report* its record, and queues incoming requests (`begin_takeover`).
-//! 2. Once all live nodes have reported, it rebuilds the room from their records (`finish_takeover`).
+//! 2. Once all live nodes have reported, it waits until the failed owner is fenced, reads the end of the archive and
+//!    rebuilds the room from the records (`finish_takeover`).
 //! 3. It sends each node whatever its occupants have missed (`synchronize`).
 //! 4. It removes each session of a failed node exactly once, unless the session has moved to another node or is
 //!    [durable](crate::durable_occupancy) (`reassign_orphaned_sessions`).
@@ -16,17 +18,17 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
+    time::Duration,
 };
 
 use protocol::Jid;
 use storage::LogId;
 
-use super::Room;
+use super::{Room, gaps::RECOVERY_TIMEOUT, memory::OlderMessages};
 use crate::{
     durable_occupancy::is_remote,
     fan_out::{FanOut, full_updates},
-    merge::{add_occupants, announce_new_occupants, catch_up_notifications},
-    message_log::LoggedMessage,
+    merge::{add_occupants, add_session, announce_new_occupants, catch_up_notifications},
     notification::{Notification, Recipients},
     record::{Record, keep_recent},
     wire::{self, Delivery, Payload, Report},
@@ -68,7 +70,11 @@ impl Room {
     }
 
     pub(super) async fn on_report(&mut self, node: u64, report: Report) {
-        let Report { delta, is_last_part } = report;
+        let Report {
+            delta,
+            is_last_part,
+            oldest_unacked,
+        } = report;
         let Some(takeover) = &mut self.takeover else {
             let record = self.late_reports.entry(node).or_default();
             record.apply(delta);
@@ -79,6 +85,15 @@ impl Room {
         };
         takeover.records.entry(node).or_default().apply(delta);
         if is_last_part {
+            // If earlier requests arrived before this task started, wait for the relay to resend them all. Acks are
+            // cumulative, so handling the later ones first would lose them.
+            let first = takeover.requests.iter().find(|(source, _)| *source == node);
+            if first
+                .zip(oldest_unacked)
+                .is_some_and(|((_, first), oldest)| first.request_id.number > oldest)
+            {
+                takeover.requests.retain(|(source, _)| *source != node);
+            }
             takeover.pending_nodes.remove(&node);
             self.finish_takeover().await;
         }
@@ -94,12 +109,26 @@ impl Room {
             return;
         };
 
+        if let Err(error) = self.load_archive_tail().await {
+            tracing::warn!(target: "muc", room = %self.state.jid, %error, "failed to take over room; retrying");
+            self.takeover = Some(takeover);
+            return;
+        }
         self.refill_history().await;
         let older_messages = self
             .load_missed_messages(&Vec::from_iter(takeover.records.values()))
             .await;
+        if !self.wait_until_active().await {
+            self.has_lost_claim = true;
+            self.takeover = Some(takeover);
+            return;
+        }
+
+        // A session that was moving may be in two records. The older one has the position that it really reached.
+        let mut records = Vec::from_iter(&takeover.records);
+        records.sort_by_key(|(_, record)| record.last_sequence);
         // Occupants of a room that is no longer in the database are skipped here and notified of their removal below.
-        for (node, record) in &takeover.records {
+        for (node, record) in records {
             if !is_alive(node) || !self.matches_record(record) {
                 continue;
             }
@@ -109,7 +138,7 @@ impl Room {
             self.recent_request_ids.extend(&record.recent_request_ids);
         }
         self.recent_request_ids
-            .extend(older_messages.iter().filter_map(|message| message.request_id));
+            .extend(older_messages.messages.iter().filter_map(|message| message.request_id));
         keep_recent(&mut self.recent_request_ids);
 
         self.restore_occupants(&mut takeover.records);
@@ -118,6 +147,7 @@ impl Room {
         }
         self.start_grace_period();
         self.reassign_orphaned_sessions().await;
+        self.remove_unadopted_sessions().await;
         self.remove_blocked().await;
         self.delete_if_abandoned().await;
 
@@ -126,7 +156,9 @@ impl Room {
             if !self.wait_until_active().await {
                 return;
             }
-            self.handle_request(node, request).await;
+            if self.is_alive(node) {
+                self.handle_request(node, request).await;
+            }
         }
         self.flush_pending().await;
     }
@@ -141,6 +173,8 @@ impl Room {
         if self.up_to_date_nodes.contains(&node) {
             return;
         }
+        self.check_for_orphans().await;
+        self.cx.storage().log().observe(LogId::from_raw(record.last_sequence));
         self.refill_history().await;
         let older_messages = self.load_missed_messages(&[&record]).await;
         // If the room has no state for this node, the node was declared dead and has returned. Its occupants were
@@ -150,18 +184,33 @@ impl Room {
             && !self.lagging_nodes.contains(&node)
         {
             let before = self.state.clone();
-            add_occupants(&mut self.state, node, &record, &self.shared.hmac_key);
-            for session in record
-                .sessions
-                .keys()
-                .filter(|jid| self.durable_occupants.mark_adopted(jid))
-            {
-                Arc::make_mut(&mut self.state.occupants).set_node(session, node);
+            for session in record.sessions.values() {
+                if !session.is_present && !is_remote(&self.cx, &session.jid) {
+                    continue;
+                }
+                add_session(&mut self.state, node, session, &self.shared.hmac_key);
+                if self.durable_occupants.mark_adopted(&session.jid) {
+                    Arc::make_mut(&mut self.state.occupants).set_node(&session.jid, node);
+                }
             }
+            // The node's record must not advance before it has been sent what it missed.
+            self.lagging_nodes.push(node);
             let notifications = announce_new_occupants(&before, &self.state);
             self.publish(&before, self.cx.storage().log().next_id(), notifications, &[], &[]);
         }
         self.synchronize(node, &record, &older_messages);
+        self.remove_unadopted_sessions().await;
+    }
+
+    fn is_alive(&self, node: u64) -> bool {
+        node == self.cx.node() || self.cx.nodes().contains(&node)
+    }
+
+    /// Reassigns sessions that are still on a failed node, for example because their join was handled after it failed.
+    pub(super) async fn check_for_orphans(&mut self) {
+        if !self.state.occupants.nodes().into_iter().all(|node| self.is_alive(node)) {
+            self.reassign_orphaned_sessions().await;
+        }
     }
 
     /// Returns whether `record` belongs to this room rather than to a destroyed or lost room with the same name.
@@ -171,7 +220,7 @@ impl Room {
 
     /// Sends a node a fresh record along with all the stanzas that its occupants have missed. `older_messages`
     /// holds missed messages that are no longer in the history cache.
-    fn synchronize(&mut self, node: u64, record: &Record, older_messages: &[Arc<LoggedMessage>]) {
+    fn synchronize(&mut self, node: u64, record: &Record, older_messages: &OlderMessages) {
         self.lagging_nodes.retain(|lagging| *lagging != node);
         self.up_to_date_nodes.insert(node);
         self.last_request_numbers.entry(node).or_insert(i64::MIN);
@@ -180,7 +229,19 @@ impl Room {
             return;
         }
 
-        let notifications = catch_up_notifications(&self.state, node, record, older_messages);
+        let oldest = older_messages
+            .messages
+            .first()
+            .or_else(|| self.state.messages.iter().next());
+        if older_messages.is_truncated && oldest.is_none_or(|oldest| record.has_missed(oldest)) {
+            for session in record.sessions.keys() {
+                if !is_remote(&self.cx, session) && self.state.occupants.session_node(session) == Some(node) {
+                    self.durable_occupants.detach(session, Duration::ZERO);
+                }
+            }
+        }
+
+        let notifications = catch_up_notifications(&self.state, node, record, &older_messages.messages);
         let deliveries = notifications
             .into_iter()
             .map(|Notification { stanza, to, initiator }| Delivery {
@@ -218,7 +279,7 @@ impl Room {
         self.finish_takeover().await;
     }
 
-    /// Moves the sessions of failed nodes to live ones, and removes those that are gone and not durable.
+    /// Moves the sessions of failed nodes to this one, and removes those that are gone and not durable.
     async fn reassign_orphaned_sessions(&mut self) {
         if self.takeover.is_some() {
             return;
@@ -234,7 +295,8 @@ impl Room {
             if self.shared.is_gone(&self.cx, &session) && !self.durable_occupants.await_adoption(&session) {
                 lost.push(session);
             } else {
-                self.move_session(&session, self.cx.session_node(&session).unwrap_or(local_node));
+                // The session's node may have rejoined, and an update would overwrite the record that it must report.
+                self.move_session(&session, local_node);
             }
         }
         if !missed.is_empty() {
@@ -269,12 +331,23 @@ impl Room {
 
     /// Routes the session's stanzas through `node` from now on.
     pub(super) fn move_session(&mut self, session: &Jid, node: u64) {
-        if let Some(from) = self.state.occupants.session_node(session) {
+        let Some(from) = self.state.occupants.session_node(session) else {
+            return;
+        };
+        let is_orderly = self.is_alive(from);
+        if is_orderly {
             let session = session.clone();
-            self.send(node, Payload::Moved { session, from });
+            self.send(node, Payload::Moved { session });
+        } else if !is_remote(&self.cx, session) && !self.durable_occupants.is_detached(session) {
+            self.durable_occupants.detach(session, RECOVERY_TIMEOUT);
         }
+
         let before = self.state.clone();
         Arc::make_mut(&mut self.state.occupants).set_node(session, node);
         self.publish(&before, self.cx.storage().log().next_id(), Vec::new(), &[], &[]);
+        if is_orderly {
+            let session = session.clone();
+            self.send(from, Payload::MovedAway { session, to: node });
+        }
     }
 }

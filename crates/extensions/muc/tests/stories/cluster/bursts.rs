@@ -6,7 +6,7 @@ use muc::Settings;
 use protocol::ns;
 use testkit::test_router::Client;
 
-use crate::cluster::support::{Coven, message};
+use crate::cluster::support::{Coven, ROOM, message};
 
 async fn room_without_limits() -> Coven {
     Coven::with(Settings {
@@ -63,6 +63,32 @@ async fn assert_exactly_once_after_failover(seen: u32, unseen: u32) {
 #[tokio::test]
 async fn failover_replays_messages_beyond_history_cache() {
     assert_exactly_once_after_failover(0, 400).await;
+}
+
+#[tokio::test]
+async fn returning_owner_catches_up_although_its_clock_was_ahead() {
+    let Coven {
+        cluster,
+        mut alice,
+        mut bob,
+        ..
+    } = room_without_limits().await;
+    let router = &cluster.harness(1).router;
+    let log = router.storage().log();
+    cluster.cut(1, 2);
+    cluster.cut(1, 3);
+    log.observe(storage::LogId::from_raw(log.next_id().raw() + (1 << 40)));
+    alice
+        .sends(&format!("<presence to='{ROOM}/alice'><show>away</show></presence>"))
+        .await;
+    cluster.settle().await;
+
+    cluster.expel(1).await;
+    send(&mut bob, 0..3).await;
+    cluster.settle().await;
+    cluster.join_router(4, router).await;
+    cluster.settle().await;
+    assert_eq!(received(&mut alice), [0, 1, 2]);
 }
 
 #[tokio::test]

@@ -1,5 +1,9 @@
 //! Stream resumption on a different node. The session moves without any effect visible in the room.
 
+use std::time::Duration;
+
+use tokio::time;
+
 use crate::cluster::support::{Coven, delivered, join_on_node, lost, message};
 
 #[tokio::test]
@@ -44,6 +48,32 @@ async fn moving_client_receives_messages_in_order() {
     for body in ["one", "two"] {
         carol.receives(&delivered("alice", "carol", body));
     }
+    carol.receives_nothing();
+}
+
+#[tokio::test]
+async fn moving_client_is_removed_rather_than_skipping_a_lost_message() {
+    let Coven {
+        cluster,
+        mut alice,
+        carol,
+        ..
+    } = Coven::open().await;
+    cluster.cut(1, 3);
+    alice.sends(&message("one")).await;
+    cluster.settle().await;
+    let mut carol = cluster.resume(&carol, 3, 2).await;
+    alice.sends(&message("two")).await;
+    cluster.settle().await;
+    cluster.kill(3).await;
+
+    time::pause();
+    time::advance(Duration::from_secs(6)).await;
+    time::resume();
+    time::sleep(Duration::from_millis(10)).await;
+    cluster.settle().await;
+    let removal = carol.next_stanza().expect("own presence").to_xml();
+    assert!(removal.contains("'110'") && removal.contains("'333'"), "{removal}");
     carol.receives_nothing();
 }
 
