@@ -17,7 +17,7 @@ use crate::{
     LiveSettings, RosterSettings,
     contact::{
         SharedContactRule, State, Transition,
-        audience::{available_sessions, hide_presence, send_to_session, show_presence},
+        audience::{available_sessions, hide_presence, may_see, send_to_session, show_presence},
         check_roster_limit, end_subscriptions, push,
         push_order::{self, StoredEdit},
         requests::{self, MissingAccountRequests},
@@ -99,6 +99,14 @@ impl Subscriptions for Subscription {
         let settings = self.settings.load().roster.clone();
         for (account, contact) in [(invitee, &inviter.jid), (inviter, &invitee.jid)] {
             subscribe_both(cx, account, contact, &settings).await;
+        }
+
+        // Both rosters are pushed first, so that no client receives presence from an unknown contact.
+        for (account, contact) in [(invitee, &inviter.jid), (inviter, &invitee.jid)] {
+            if cx.has_sessions(contact) && account.profile(cx.storage()).await.is_ok() && may_see(account, contact) {
+                show_presence(cx, account, contact).await;
+                cx.watcher_added(account, contact).await;
+            }
         }
     }
 
