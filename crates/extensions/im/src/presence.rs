@@ -61,6 +61,10 @@ impl Feature for Presence {
         exchange_presence_with_peers(cx, session);
     }
 
+    async fn session_moved(&self, cx: &Context, session: &Arc<Session>) {
+        cx.router().services().presence_ledger().adopt_session(cx, session);
+    }
+
     async fn sessions_lost(&self, cx: &Context, lost: &[Arc<SessionEntry>]) {
         node_loss::announce(&self.directed, cx, lost).await;
     }
@@ -159,6 +163,9 @@ async fn send_directed(cx: &Context, session: &Arc<Session>, stanza: Stanza) -> 
             "this client has exceeded the count or size limit for presence sent to rooms and individual users",
         ));
     }
+    if let Some(to) = &stanza.to {
+        cx.router().services().presence_ledger().add_directed(cx, session, to);
+    }
     cx.send(stanza).await;
     Ok(())
 }
@@ -234,6 +241,7 @@ async fn handle_node_probe(cx: &Context, account: &Arc<Account>, probe: Stanza) 
 async fn handle_unavailable(cx: &Context, session: &Session, stanza: Stanza) -> Result<(), StanzaError> {
     if let Some(to) = &stanza.to {
         session.remove_directed_presence(to);
+        cx.router().services().presence_ledger().remove(cx, &session.jid, to);
         cx.send(stanza).await;
         return Ok(());
     }
@@ -276,6 +284,7 @@ async fn broadcast_unavailable(cx: &Context, session: &Session, stanza: &Stanza,
             cx.send(copy_addressed_to(stanza, &to)).await;
         }
     }
+    cx.router().services().presence_ledger().remove_session(cx, session);
 }
 
 /// Records the logout time and status, unless the account still has a visible session. To contacts, going invisible

@@ -67,6 +67,7 @@ mod pending_acks;
 mod pending_requests;
 mod policy;
 mod presence;
+mod presence_ledger;
 mod presence_visibility;
 mod providers;
 mod publish_policy;
@@ -146,6 +147,7 @@ pub use peers::{
 pub use pending_acks::{AckGuard, PendingAcks};
 pub use pending_requests::RequestError;
 pub use policy::Policy;
+pub use presence_ledger::PresenceLedger;
 pub use protocol::xep::Xep;
 pub use providers::{
     Alert, Archive, MessageStore, Multicast, MulticastCopies, PresenceHandler, Providers, Push, Subscriptions,

@@ -13,7 +13,8 @@ use parking_lot::{Mutex, RwLock};
 use protocol::{Condition, Jid, Kind, Stanza, StanzaError, xep::disco::Item};
 
 use crate::{
-    Context, Hosts, PipelinePoint, Router, RoutingState, expects_response, iq, multicast::expand_multicast, presence,
+    Context, Hosts, PipelinePoint, PresenceLedger, Router, RoutingState, expects_response, iq,
+    multicast::expand_multicast, presence,
 };
 
 /// A permit to send one large response. The next response waits until it is dropped.
@@ -129,6 +130,7 @@ pub struct Services {
     /// The services that communicate with peers. The list is short and append-only.
     connected: RwLock<Vec<Arc<dyn Service>>>,
     rpc: base::rpc::Handlers,
+    presence_ledger: Arc<PresenceLedger>,
 }
 
 /// The services on non-host domains, which can be registered and unregistered at runtime.
@@ -153,13 +155,16 @@ pub struct DomainTaken(pub String);
 
 impl Services {
     pub(crate) fn new(hosts: Arc<Hosts>) -> Self {
+        let presence_ledger = Arc::new(PresenceLedger::default());
+        let ledger_service: Arc<dyn Service> = presence_ledger.clone();
         Self {
             hosts,
             host_service: Arc::new(HostService),
             registry: Arc::default(),
             remote: OnceLock::new(),
-            connected: RwLock::default(),
+            connected: RwLock::new(vec![ledger_service]),
             rpc: base::rpc::Handlers::default(),
+            presence_ledger,
         }
     }
 
@@ -209,6 +214,12 @@ impl Services {
     #[must_use]
     pub fn rpc(&self) -> &base::rpc::Handlers {
         &self.rpc
+    }
+
+    /// Returns the built-in service that tracks who is owed unavailable presence.
+    #[must_use]
+    pub fn presence_ledger(&self) -> &PresenceLedger {
+        &self.presence_ledger
     }
 
     /// Returns the services that communicate with peers.

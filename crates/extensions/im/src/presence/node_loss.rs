@@ -9,10 +9,11 @@ use std::{
 use parking_lot::Mutex;
 use protocol::{Jid, Kind, PresenceType};
 use router::{Account, Context, RoutingState, Session, SessionEntry};
+use storage::AccountId;
 
 use crate::contact::{
     State,
-    audience::{available_sessions, copy_addressed_to, may_see, send_to_session, unavailable},
+    audience::{available_sessions, copy_addressed_to, is_visible, may_see, send_to_session, unavailable},
 };
 
 /// Maximum number of sessions on other nodes whose directed presence is tracked. Each session's own node already limits
@@ -62,6 +63,7 @@ impl PeerDirectedPresence {
 /// Sends unavailable presence for the `lost` sessions to everyone on this node who could see them, and to contacts on
 /// remote servers.
 pub(super) async fn announce(directed: &PeerDirectedPresence, cx: &Context, lost: &[Arc<SessionEntry>]) {
+    record_logouts(cx, lost);
     announce_to_remote_servers(cx, lost);
     announce_locally(directed, cx, lost).await;
 }
@@ -91,6 +93,21 @@ async fn announce_locally(directed: &PeerDirectedPresence, cx: &Context, lost: &
             for viewer in viewers.iter().filter(|viewer| entry.is_shown_to(&viewer.jid)) {
                 send_to_session(viewer, copy_addressed_to(&unavailable(&entry.jid), &viewer.account.jid));
             }
+        }
+    }
+}
+
+/// Records the logout time (XEP-0012) of accounts that lost their last visible session. One node does this for the whole
+/// cluster.
+fn record_logouts(cx: &Context, lost: &[Arc<SessionEntry>]) {
+    if !cx.has_lowest_node_id() {
+        return;
+    }
+    for entry in lost {
+        let is_guest = entry.account == 0;
+        let is_logout = (entry.priority.is_some() || !entry.has_been_available) && !entry.is_invisible;
+        if is_logout && !is_guest && !is_visible(cx, &entry.jid) {
+            cx.storage().accounts().record_logout(AccountId::new(entry.account), "");
         }
     }
 }

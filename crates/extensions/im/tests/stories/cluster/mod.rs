@@ -17,6 +17,7 @@ mod remote_servers;
 mod resync;
 mod server_requests;
 mod services;
+mod session_end;
 mod shared_rosters;
 mod slow_links;
 mod stanza_ids;
