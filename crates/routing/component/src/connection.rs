@@ -5,7 +5,7 @@ use std::{borrow::Borrow, future::poll_fn, net::SocketAddr, sync::Arc, time::Dur
 use base::limits::{Bound, Budget, BudgetExceeded, Limit, Permit, Rate, Unit};
 use cluster::Claim;
 use protocol::{
-    Condition, Element, IqType, Jid, Stanza, StanzaError, StreamCondition, StreamError, ns,
+    Condition, Element, IqType, Jid, Kind, PresenceType, Stanza, StanzaError, StreamCondition, StreamError, ns,
     stream::{Frame, Limits, MalformedStanza},
 };
 use router::{Router, SenderQueues, Trust};
@@ -152,6 +152,7 @@ pub(crate) async fn serve(
     // stream to finish closing.
     let close_reason = stream.run(claim).await;
     server.remove_connection(&component);
+    end_presence(&server.router, &component.domain, &stream.queues).await;
     for QueuedStanza { stanza, .. } in component.queue.take_all() {
         server.retry_or_bounce(&stanza).await;
     }
@@ -159,6 +160,41 @@ pub(crate) async fn serve(
     let text = close_reason.as_ref().and_then(|error| error.text.as_deref());
     tracing::info!(target: "component", domain, %address, text, "component disconnected");
     stream.stream.close(close_reason.as_ref()).await;
+}
+
+/// Sends unavailable presence from every contact that a disconnected component had shown as available.
+async fn end_presence(router: &Arc<Router>, domain: &str, queues: &SenderQueues) {
+    let cx = router.context();
+    for (from, to) in router.services().presence_ledger().take_component(&cx, domain) {
+        let cx = cx.clone();
+        let sender = from.clone();
+        let work = async move {
+            let ledger = cx.router().services().presence_ledger();
+            ledger.send_unavailable(&cx, from, to).await;
+        };
+        // Use the sender's queue, which may still hold its available presence.
+        if queues.push_work(&sender, 0, Box::pin(work)).await.is_err() {
+            return;
+        }
+    }
+}
+
+/// Records a component's presence to local users for [`end_presence`]. Room presence is exempt in both directions,
+/// because occupants stay in their rooms while a component reconnects (see `outage`).
+fn track_presence(router: &Arc<Router>, stanza: &Stanza) {
+    let (Kind::Presence(kind), Some(from), Some(to)) = (stanza.kind, &stanza.from, &stanza.to) else {
+        return;
+    };
+    if !router.hosts().contains(to.domain()) || stanza.has("x", ns::MUC_USER) {
+        return;
+    }
+
+    let ledger = router.services().presence_ledger();
+    match kind {
+        PresenceType::Available => ledger.add(&router.context(), from, &to.to_bare()),
+        PresenceType::Unavailable => ledger.remove(&router.context(), from, &to.to_bare()),
+        _ => {}
+    }
 }
 
 impl Server {
@@ -299,6 +335,7 @@ impl ComponentStream<'_> {
         }
 
         base::metrics::COMPONENT_STANZAS_RECEIVED.increment();
+        track_presence(&self.server.router, &stanza);
         let privileged = PrivilegedRequest::parse(self.server, domain, &stanza);
         let Some((sender, privileged)) =
             privileged.and_then(|request| Some((request.queue_key(&stanza)?.clone(), request)))
