@@ -16,7 +16,7 @@ use tokio::{
 use crate::{
     Settings,
     call::{Actor, RequestContext, storage_error},
-    clients::{Capabilities, ClientInterests, Interests, RemoteClients},
+    clients::{Capabilities, ClientInterests, Interests, OfflineWatchers, RemoteClients},
     deferred_items::DeferredItems,
     interest_changes::InterestChanges,
     legacy::{AvatarHashCache, group_bookmarks::GroupBookmarks},
@@ -73,6 +73,7 @@ pub(crate) struct Engine {
     hasher: RandomState,
     pub(crate) clients: ClientInterests,
     pub(crate) remote_clients: RemoteClients,
+    pub(crate) offline_watchers: OfflineWatchers,
     rate_limiters: Arc<StrangerRateLimiters>,
     deferred_notifications: Budget<String>,
     waiting_remote_clients: Budget<String>,
@@ -91,6 +92,7 @@ impl Engine {
             hasher: RandomState::new(),
             clients: ClientInterests::default(),
             remote_clients: RemoteClients::default(),
+            offline_watchers: OfflineWatchers::default(),
             rate_limiters: Arc::default(),
             deferred_notifications: Budget::new(
                 &DEFERRED_NOTIFICATIONS,

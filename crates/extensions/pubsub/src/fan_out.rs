@@ -155,7 +155,9 @@ impl Engine {
             !subscribers.contains(jid) && may_receive(notification, roster, jid, SubscriptionState::None)
         });
 
-        for (client, capabilities) in self.remote_clients.visible_to(&account.jid) {
+        let mut remote_clients = self.remote_clients.visible_to(&account.jid);
+        remote_clients.extend(self.offline_watchers.clients(&account.jid));
+        for (client, capabilities) in remote_clients {
             if recipients.contains(client.bare_str()) {
                 let node = notification.node.name();
                 if let Some(message) = self.message_for_client(cx, &account.jid, client, capabilities, node, message) {

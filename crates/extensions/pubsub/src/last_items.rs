@@ -3,7 +3,7 @@
 //! A client receives the last item of each node that it is subscribed to or *interested* in, meaning that it advertises
 //! the node's `+notify` feature. All items for a client are loaded in a single query.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use protocol::{
     Jid, Kind, PresenceType, Stanza, ns,
@@ -12,7 +12,7 @@ use protocol::{
         pubsub::{Event, LastItem, SubscriptionOptions, SubscriptionState},
     },
 };
-use router::{Account, Context, Session, SharedGroupIndex};
+use router::{Account, AffectedContacts, Context, Session, SharedGroupChange, SharedGroupIndex};
 use storage::{ItemStart, LastItemOwners, LastItemsQuery, PubsubItem, RosterItem, Subscription};
 use tokio::time::timeout;
 
@@ -103,6 +103,101 @@ pub(crate) async fn send_to_contact(engine: &Arc<Engine>, cx: &Context, account:
     // Ask peers to do the same for the contact's clients; see `on_peer_message`.
     let presence = Stanza::presence(PresenceType::Available).from(account.clone());
     cx.send_to_nodes(FEATURE_NAME, [contact], &presence);
+}
+
+/// Sends local clients the last items of the contacts, online or not, that they have gained through a shared group.
+pub(crate) fn send_after_group_change(engine: &Arc<Engine>, cx: &Context, change: &SharedGroupChange) {
+    let mut sessions = cx.all_local_sessions();
+    sessions.retain(|session| {
+        !session.account.is_anonymous
+            && session.priority().is_some()
+            && change.affected_contacts(&session.account.jid) != AffectedContacts::None
+    });
+    if sessions.is_empty() {
+        return;
+    }
+
+    let engine = engine.clone();
+    let context = cx.clone();
+    let change = change.clone();
+    // Each session costs a query, which must not delay the next group change.
+    cx.spawn(async move {
+        for session in sessions {
+            send_from_new_contacts(&engine, &context, &change, &session).await;
+        }
+    });
+}
+
+async fn send_from_new_contacts(engine: &Arc<Engine>, cx: &Context, change: &SharedGroupChange, session: &Session) {
+    let capabilities = session.presence().as_deref().and_then(Capabilities::from_presence);
+    let interests = capabilities.and_then(|caps| engine.clients.interests(&session.jid, &caps));
+    let Some(interests) = interests.filter(|interests| !interests.names().is_empty()) else {
+        return;
+    };
+
+    let account = &session.account;
+    let contacts = new_contacts(change, account);
+    let groups = change.after.visible_groups(&account.jid);
+    let owners = match contacts.first() {
+        None => return,
+        Some(contact) if contacts.len() == 1 => LastItemOwners::One(contact.as_str()),
+        Some(_) => LastItemOwners::VisibleTo(account.id, &groups),
+    };
+    let client = Client {
+        jid: &session.jid,
+        names: interests.names(),
+        is_initial_presence: false,
+    };
+    let mut items = load(engine, cx, owners, client).await;
+    items.retain(|item| contacts.contains(&item.from));
+    deliver(engine, cx, &session.jid, items).await;
+}
+
+/// Returns the contacts whose presence the account could not see before `change`.
+fn new_contacts(change: &SharedGroupChange, account: &Account) -> BTreeSet<Jid> {
+    let mut contacts: BTreeSet<Jid> = match change.affected_contacts(&account.jid) {
+        AffectedContacts::None => BTreeSet::new(),
+        AffectedContacts::Only(jids) => jids.iter().cloned().collect(),
+        AffectedContacts::All => change.after.view(&account.jid).contacts.into_keys().collect(),
+    };
+    let viewer = account.jid.as_str();
+    let profile = account.loaded_profile();
+    contacts.retain(|contact| {
+        let contact = contact.as_str();
+        let is_subscribed = profile.is_some_and(|profile| profile.contacts().has_subscription_to(contact));
+        !is_subscribed && !change.before.sees(viewer, contact) && change.after.sees(viewer, contact)
+    });
+    contacts
+}
+
+/// Sends an offline account's last items to a remote subscriber's client that has come online (XEP-0163 §4.3.4).
+pub(crate) async fn send_from_offline_account(engine: &Arc<Engine>, cx: &Context, presence: &Stanza) {
+    let (Some(client), Some(owner)) = (&presence.from, &presence.to) else {
+        return;
+    };
+    if presence.kind != Kind::Presence(PresenceType::Available) {
+        engine.offline_watchers.remove(owner, client);
+        return;
+    }
+    let Some(capabilities) = Capabilities::from_presence(presence) else {
+        return;
+    };
+    // Waiting for an unavailable database would stall the remote server's stream.
+    if engine.offline_watchers.is_current(owner, client, &capabilities) || cx.storage().is_unavailable() {
+        return;
+    }
+
+    let Ok(Some(account)) = cx.find_account(owner).await else {
+        return;
+    };
+    let Ok(profile) = account.profile(cx.storage()).await else {
+        return;
+    };
+    if account.shares_presence_with(client.bare_str()) && !profile.blocked().matches(client) {
+        engine.remote_clients.remove(owner, client);
+        engine.offline_watchers.add(owner, client.clone(), capabilities.clone());
+        send_to_remote(engine, cx, owner, client, capabilities);
+    }
 }
 
 /// Handles a stanza from a cluster peer for a locally connected account.
@@ -196,6 +291,13 @@ pub(crate) async fn send_visible(
 }
 
 async fn send(engine: &Arc<Engine>, cx: &Context, owners: LastItemOwners<'_>, client: Client<'_>) {
+    let to = client.jid;
+    let items = load(engine, cx, owners, client).await;
+    deliver(engine, cx, to, items).await;
+}
+
+/// Loads the last items that the client wants and may read.
+async fn load(engine: &Arc<Engine>, cx: &Context, owners: LastItemOwners<'_>, client: Client<'_>) -> Vec<OutgoingItem> {
     let query = LastItemsQuery {
         jid: client.jid.bare_str(),
         domain: client.jid.domain(),
@@ -208,7 +310,7 @@ async fn send(engine: &Arc<Engine>, cx: &Context, owners: LastItemOwners<'_>, cl
         Ok(found) => found,
         Err(error) => {
             tracing::warn!(target: "pubsub", %error, "failed to load last items");
-            return;
+            return Vec::new();
         }
     };
 
@@ -222,7 +324,7 @@ async fn send(engine: &Arc<Engine>, cx: &Context, owners: LastItemOwners<'_>, cl
             items.push(outgoing);
         }
     }
-    deliver(engine, cx, client.jid, items).await;
+    items
 }
 
 /// Returns whether `client` has blocked the publisher of a service's item. Such items are not sent from the publisher's

@@ -479,6 +479,11 @@ impl Feature for Pubsub {
             .iter()
             .all(|other| other.generation == session.generation)
         {
+            for (client, capabilities) in self.engine.remote_clients.visible_to(&session.account.jid) {
+                self.engine
+                    .offline_watchers
+                    .add(&session.account.jid, client, capabilities);
+            }
             self.engine.remote_clients.remove_account(&session.account.jid);
             self.engine.avatars.evict(&session.account.jid);
         }
@@ -487,6 +492,7 @@ impl Feature for Pubsub {
     fn remote_presence(&self, cx: &Context, account: &Arc<Account>, presence: &Stanza) {
         // This may be a bare JID, since gateways have no resource.
         let Some(client) = &presence.from else { return };
+        self.engine.offline_watchers.remove(&account.jid, client);
         let clients = &self.engine.remote_clients;
         let bare_jid = client.bare_str();
         let is_watcher = account.shares_presence_with(bare_jid);
@@ -509,6 +515,10 @@ impl Feature for Pubsub {
         }
     }
 
+    async fn remote_presence_while_offline(&self, cx: &Context, presence: &Stanza) {
+        last_items::send_from_offline_account(&self.engine, cx, presence).await;
+    }
+
     async fn watcher_added(&self, cx: &Context, account: &Account, contact: &Jid) {
         last_items::send_to_contact(&self.engine, cx, &account.jid, contact).await;
     }
@@ -517,7 +527,8 @@ impl Feature for Pubsub {
         last_items::on_peer_message(&self.engine, cx, account, &stanza).await;
     }
 
-    async fn sharing_changed(&self, cx: &Context, _change: &SharedGroupChange) {
+    async fn sharing_changed(&self, cx: &Context, change: &SharedGroupChange) {
+        last_items::send_after_group_change(&self.engine, cx, change);
         group_bookmarks::update_online(&self.engine, cx);
     }
 

@@ -96,6 +96,10 @@ pub trait Feature: Any + Send + Sync {
     /// component.
     fn remote_presence(&self, _cx: &Context, _account: &Arc<Account>, _presence: &Stanza) {}
 
+    /// Like [`Self::remote_presence`], for a bare JID that has no session on any node. The account may not exist, and
+    /// its blocklist has not been applied.
+    async fn remote_presence_while_offline(&self, _cx: &Context, _presence: &Stanza) {}
+
     /// Called when a contact gains access to the account's presence, after that presence has been sent.
     async fn watcher_added(&self, _cx: &Context, _account: &Account, _contact: &Jid) {}
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use protocol::{Jid, Kind, PresenceType, StanzaError};
+use protocol::{Jid, Kind, PresenceType, Stanza, StanzaError};
 
 use crate::{PipelinePoint, Router, RoutingState};
 
@@ -21,7 +21,7 @@ pub(crate) async fn route_inbound(router: &Arc<Router>, flow: &mut RoutingState<
 }
 
 /// Delivers available, unavailable or error presence to one session, or to all available sessions (RFC 6121 §8.5.2.1.2,
-/// §8.5.3.1, §8.5.3.2.2). Offline accounts are never looked up.
+/// §8.5.3.1, §8.5.3.2.2). The router never looks up an offline account.
 async fn deliver_to_sessions(router: &Arc<Router>, flow: &mut RoutingState<'_>, to: &Jid) -> Result<(), StanzaError> {
     if !flow.local_only {
         // Each node runs the receiving filters for its own sessions.
@@ -34,6 +34,13 @@ async fn deliver_to_sessions(router: &Arc<Router>, flow: &mut RoutingState<'_>, 
 
     let sessions = router.directory().sessions(to.bare_str());
     let Some(account) = sessions.first().map(|session| session.account.clone()) else {
+        if to.is_bare() && !flow.local_only && is_remote(router, &flow.stanza) && !router.session_table.has_sessions(to)
+        {
+            let cx = router.context();
+            for feature in router.features().iter() {
+                feature.remote_presence_while_offline(&cx, &flow.stanza).await;
+            }
+        }
         return Ok(());
     };
     if !router.run_recipient_stages(flow, &account).await? {
@@ -43,10 +50,7 @@ async fn deliver_to_sessions(router: &Arc<Router>, flow: &mut RoutingState<'_>, 
         return Ok(());
     }
 
-    if let Some(from) = &flow.stanza.from
-        && !router.hosts().contains(from.domain())
-        && !router.trust_policy.is_relay(from)
-    {
+    if is_remote(router, &flow.stanza) {
         let cx = router.context();
         let features = router.features().iter();
         features.for_each(|feature| feature.remote_presence(&cx, &account, &flow.stanza));
@@ -64,6 +68,12 @@ async fn deliver_to_sessions(router: &Arc<Router>, flow: &mut RoutingState<'_>, 
         }
     }
     Ok(())
+}
+
+/// Returns whether the presence comes from a remote server or a component.
+fn is_remote(router: &Router, presence: &Stanza) -> bool {
+    let from = presence.from.as_ref();
+    from.is_some_and(|from| !router.hosts().contains(from.domain()) && !router.trust_policy.is_relay(from))
 }
 
 /// Returns the peers with sessions that match `to`. Each peer determines for itself which of them are available.

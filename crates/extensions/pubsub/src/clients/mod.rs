@@ -5,10 +5,12 @@
 //!
 //! - `capabilities`: hash parsing and verification
 //! - `caps_cache`: the cache of resolved hashes
+//! - `offline`: remote clients that watch offline accounts
 //! - `remote`: contacts' clients on remote servers
 
 mod capabilities;
 mod caps_cache;
+mod offline;
 mod remote;
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
@@ -20,6 +22,7 @@ use tokio::time::timeout;
 
 pub(crate) use capabilities::Capabilities;
 use caps_cache::CapsCache;
+pub(crate) use offline::OfflineWatchers;
 pub(crate) use remote::{REMOTE_CLIENTS, RemoteClients};
 
 /// Maximum number of node names that one client can be interested in.

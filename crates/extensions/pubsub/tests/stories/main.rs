@@ -5,6 +5,7 @@
 mod client_software;
 mod cluster;
 mod collections;
+mod contacts;
 mod discovery;
 mod hostile;
 mod last_items;

@@ -11,7 +11,7 @@ use protocol::Jid;
 use super::index::{IndexedGroup, SharedGroupIndex};
 
 /// The difference between two versions of the shared group index.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct SharedGroupChange {
     /// Index before the change.
     pub before: Arc<SharedGroupIndex>,
