@@ -10,8 +10,8 @@ use std::{
 use antispam::Antispam;
 use protocol::{Child, Condition, Element, ErrorType, IqType, Jid, Kind, MessageType, Stanza, StanzaError, ns};
 use router::{
-    Account, Context, Disco, Feature, FilterResult, IqPayload, IqResult, IqTarget, Phase, Profile, Request,
-    RoutingState, Side, Xep, async_trait,
+    Account, Context, Disco, Feature, FilterResult, Gap, IqPayload, IqResult, IqTarget, Phase, Profile, Request,
+    RoutingState, Session, Side, Xep, async_trait,
 };
 use storage::ListQuota;
 
@@ -107,6 +107,36 @@ impl Feature for Blocking {
     async fn profile_resynced(&self, cx: &Context, account: &Arc<Account>, before: &Profile) {
         push_differences(cx, account, before).await;
         end_directed_presence(cx, account).await;
+
+        let mut unblocked = cx.watched_jids(account);
+        unblocked.retain(|contact| before.blocked().matches(contact));
+        for session in available_sessions(cx, &account.jid) {
+            fetch_presence(cx, &session, &unblocked).await;
+        }
+    }
+
+    fn gaps_for(&self, notice: &Stanza) -> Vec<Gap> {
+        let jids = push::item_jids(notice);
+        if jids.is_empty() {
+            return vec![Gap::Unknown];
+        }
+        jids.into_iter()
+            .flat_map(|jid| [Gap::BlocklistItem(jid.clone()), Gap::Presence(jid)])
+            .collect()
+    }
+
+    async fn fill_gap(&self, _cx: &Context, session: &Arc<Session>, gap: &Gap) {
+        let account = &session.account;
+        let (Gap::BlocklistItem(jid), Some(profile)) = (gap, account.loaded_profile()) else {
+            return;
+        };
+        let _push_lock = account.roster_push_lock().await;
+        let name = if profile.blocked().contains(jid) {
+            "block"
+        } else {
+            "unblock"
+        };
+        push_to_session(session, &change_push(account, name, [jid]));
     }
 
     /// Handles a blocklist change made on another node. That node has already notified the contacts. This node pushes
@@ -267,12 +297,19 @@ fn change_push<T: AsRef<str>>(account: &Account, name: &str, jids: impl IntoIter
 
 /// Pushes a change to the account's interested sessions on all nodes.
 fn push_change(cx: &Context, account: &Account, push: &Stanza) {
+    let jids = push::item_jids(push);
+    if jids.is_empty() {
+        account.push_ledger.blocklist_pushed();
+    }
+    for jid in jids {
+        account.push_ledger.block_pushed(&jid);
+    }
     push_to_local(cx, account, push);
     cx.send_to_nodes("blocking", [&account.jid], push);
 }
 
 /// Pushes a change made on another node. Notifications from different nodes can arrive out of order, so this skips any
-/// JID for which the change has since been reversed.
+/// JID for which the change has since been reversed, or was already pushed by a resync.
 async fn push_peer_change(cx: &Context, account: &Account, notice: &Stanza) {
     let _push_lock = account.roster_push_lock().await;
     let (Some(change), Some(profile)) = (notice.children.first().map(Child::to_element), account.loaded_profile())
@@ -283,9 +320,12 @@ async fn push_peer_change(cx: &Context, account: &Account, notice: &Stanza) {
     let is_block = change.name == "block";
     let changed_jids = change.elements().filter_map(|item| item.get("jid"));
     let current: Vec<&str> = changed_jids
-        .filter(|raw_jid| blocked.contains(raw_jid) == is_block)
+        .filter(|raw_jid| blocked.contains(raw_jid) == is_block && account.push_ledger.block_pushed(raw_jid))
         .collect();
     let unblocks_all = !is_block && change.elements().next().is_none();
+    if unblocks_all {
+        account.push_ledger.blocklist_pushed();
+    }
     if !current.is_empty() || unblocks_all {
         push_to_local(cx, account, &change_push(account, &change.name, &current));
     }
@@ -313,11 +353,15 @@ async fn push_differences(cx: &Context, account: &Account, before: &Profile) {
 
 fn push_to_local(cx: &Context, account: &Account, push: &Stanza) {
     for session in cx.local_sessions(&account.jid) {
-        if session.has_flag(INTERESTED_FLAG) {
-            send_to_session(&session, push::copy_for(push, &session.jid));
-        }
-        privacy_lists::push_to(&session);
+        push_to_session(&session, push);
     }
+}
+
+fn push_to_session(session: &Session, push: &Stanza) {
+    if session.has_flag(INTERESTED_FLAG) {
+        send_to_session(session, push::copy_for(push, &session.jid));
+    }
+    privacy_lists::push_to(session);
 }
 
 /// Sends unavailable presence to blocked recipients of directed presence (RFC 6121 §4.6).

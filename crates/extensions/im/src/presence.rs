@@ -1,13 +1,14 @@
 //! RFC 6121 §4: presence. Broadcasts an account's presence to its subscribers and fetches its contacts' presence.
 
+mod gaps;
 mod node_loss;
 
 use std::{collections::HashSet, sync::Arc, time::Duration};
 
 use protocol::{Child, Condition, Jid, Kind, PresenceType, Stanza, StanzaError, ns};
 use router::{
-    Account, Context, Feature, FilterResult, Phase, PresenceHandler, Providers, RoutingState, Session, SessionEntry,
-    Side, async_trait,
+    Account, Context, Feature, FilterResult, Gap, Phase, PresenceHandler, Providers, RoutingState, Session,
+    SessionEntry, Side, async_trait,
 };
 
 use crate::contact::audience::{
@@ -25,8 +26,8 @@ const MAX_STATUS_BYTES: usize = 1024;
 const MAX_PRESENCE_BYTES: usize = 16 * 1024;
 
 /// A probe from another node can arrive before this node learns of the session that sent it. This is the maximum number
-/// of times to poll for that session, which is normally replicated within a second.
-const MAX_SENDER_CHECKS: usize = 50;
+/// of times to poll for that session, which is normally replicated within a second. The interval grows with each poll.
+const MAX_SENDER_CHECKS: u32 = 50;
 const SENDER_CHECK_INTERVAL: Duration = Duration::from_millis(40);
 
 /// Routes client presence and responds to probes.
@@ -78,6 +79,18 @@ impl Feature for Presence {
             return hide_local_presence(cx, account, viewer).await;
         }
         handle_node_probe(cx, account, stanza).await;
+    }
+
+    fn gaps_for(&self, notice: &Stanza) -> Vec<Gap> {
+        match (&notice.from, &notice.to) {
+            (Some(viewer), None) => vec![Gap::Probe(viewer.to_string())],
+            (None, Some(viewer)) => vec![Gap::Hide(viewer.to_string())],
+            _ => Vec::new(),
+        }
+    }
+
+    async fn fill_gap(&self, cx: &Context, session: &Arc<Session>, gap: &Gap) {
+        gaps::fill(cx, session, gap).await;
     }
 
     fn connect(self: Arc<Self>, providers: &mut Providers) {
@@ -228,9 +241,9 @@ async fn handle_node_probe(cx: &Context, account: &Arc<Account>, probe: Stanza) 
     let cx = cx.clone();
     let account = account.clone();
     tokio::spawn(async move {
-        for _ in 0..MAX_SENDER_CHECKS {
-            tokio::time::sleep(SENDER_CHECK_INTERVAL).await;
-            if cx.is_bound(&from) {
+        for check in 1..=MAX_SENDER_CHECKS {
+            tokio::time::sleep(SENDER_CHECK_INTERVAL * check).await;
+            if cx.is_bound(&from) && may_see(&account, &from) {
                 return show_local_presence(&cx, &account, &from).await;
             }
         }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use protocol::{Condition, Element, Jid, Stanza, StanzaError, ns};
 use router::{
-    Account, Contacts, Context, Feature, Features, IqPayload, IqResult, IqTarget, Profile, Request, Session,
+    Account, Contacts, Context, Feature, Features, Gap, IqPayload, IqResult, IqTarget, Profile, Request, Session,
     SharedSubscription, Xep, async_trait,
 };
 use storage::{RosterDelta, RosterEdit, RosterEditOutcome, RosterItem, Subscription};
@@ -78,6 +78,26 @@ impl Feature for Roster {
         Some(Element::new("ver", ns::ROSTER_VERSIONING))
     }
 
+    async fn session_bound(&self, cx: &Context, session: &Arc<Session>, _data: Option<&storage::SessionData>) {
+        settle_earlier_changes(cx, &session.account).await;
+    }
+
+    async fn session_moved(&self, cx: &Context, session: &Arc<Session>) {
+        settle_earlier_changes(cx, &session.account).await;
+    }
+
+    fn gaps_for(&self, notice: &Stanza) -> Vec<Gap> {
+        push::item_jids(notice).into_iter().map(Gap::RosterItem).collect()
+    }
+
+    async fn fill_gap(&self, _cx: &Context, session: &Arc<Session>, gap: &Gap) {
+        if let Gap::RosterItem(jid) = gap
+            && session.is_interested()
+        {
+            push_order::push_again(session, jid).await;
+        }
+    }
+
     async fn profile_resynced(&self, cx: &Context, account: &Arc<Account>, before: &Profile) {
         push_order::push_differences(cx, account, before).await;
         audience::update_watchers(cx, account, before).await;
@@ -86,6 +106,14 @@ impl Feature for Roster {
     /// Pushes a roster change made on another node.
     async fn on_peer_message(&self, cx: &Context, account: &Arc<Account>, push: Stanza) {
         push_order::push_peer_change(cx, account, &push).await;
+    }
+}
+
+/// Keeps the resync from pushing changes that predate the account's first session on this node.
+async fn settle_earlier_changes(cx: &Context, account: &Account) {
+    let is_first = cx.local_sessions(&account.jid).len() == 1;
+    if is_first && account.loaded_profile().is_some() && account.profile(cx.storage()).await.is_ok() {
+        account.push_ledger.settle();
     }
 }
 

@@ -12,6 +12,7 @@ use crate::{
     node::Node,
     owner::{Owner, RosterOwner},
     permissions::{Action, Roster as _},
+    resync::PendingCommit,
     strangers::StrangerRateLimiters,
 };
 
@@ -161,7 +162,10 @@ impl RequestContext<'_> {
     }
 
     pub(crate) async fn commit(&self, tx: PubsubTransaction) -> Result<(), StanzaError> {
-        self.map_db_err(tx.commit().await)
+        let mut pending = PendingCommit::new(self.cx, self.owner);
+        self.map_db_err(tx.commit().await)?;
+        pending.confirm();
+        Ok(())
     }
 }
 

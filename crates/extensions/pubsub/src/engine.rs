@@ -21,6 +21,7 @@ use crate::{
     interest_changes::InterestChanges,
     legacy::{AvatarHashCache, group_bookmarks::GroupBookmarks},
     owner::{Owner, RosterOwner},
+    resync::RecentNotifications,
     settings::SettingsReader,
     strangers::StrangerRateLimiters,
 };
@@ -81,6 +82,7 @@ pub(crate) struct Engine {
     pub(crate) avatars: AvatarHashCache,
     pub(crate) group_bookmarks: GroupBookmarks,
     pub(crate) deferred_items: DeferredItems,
+    pub(crate) recent_notifications: RecentNotifications,
 }
 
 impl Engine {
@@ -108,6 +110,7 @@ impl Engine {
             avatars: AvatarHashCache::default(),
             group_bookmarks: GroupBookmarks::default(),
             deferred_items: DeferredItems::default(),
+            recent_notifications: RecentNotifications::default(),
         })
     }
 

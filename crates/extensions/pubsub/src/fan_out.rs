@@ -148,6 +148,7 @@ impl Engine {
         fan_out: &mut FanOutResult,
     ) {
         let Some(account) = &owner.account else { return };
+        self.recent_notifications.record(&account.jid, notification.node.name());
         let subscribers = notification.audience.subscribers.iter();
         let subscribers: HashSet<&Jid> = subscribers.map(|subscriber| &subscriber.jid).collect();
         let mut recipients = cx.watchers(account);
@@ -177,7 +178,9 @@ impl Engine {
             fan_out.to_own_clients.extend(own);
             recipients.insert(account.jid.clone());
         }
-        cx.send_to_nodes(FEATURE_NAME, &recipients, message);
+        cx.router()
+            .forwarder()
+            .send_to_all_nodes(FEATURE_NAME, &recipients, message);
     }
 
     /// Returns a copy of `message` for each of the account's locally connected clients that is interested in `node`.

@@ -12,7 +12,7 @@ use protocol::{
         pubsub::{Event, LastItem, SubscriptionOptions, SubscriptionState},
     },
 };
-use router::{Account, AffectedContacts, Context, Session, SharedGroupChange, SharedGroupIndex};
+use router::{Account, AffectedContacts, Context, Gap, Session, SharedGroupChange, SharedGroupIndex};
 use storage::{ItemStart, LastItemOwners, LastItemsQuery, PubsubItem, RosterItem, Subscription};
 use tokio::time::timeout;
 
@@ -26,6 +26,7 @@ use crate::{
     node::Node,
     permissions::{Action, Roster},
     requests::to_published_item,
+    resync::RecentNotifications,
 };
 
 /// Bytes charged against a client's rate limit for each capabilities change, which triggers a disco request or database
@@ -206,7 +207,8 @@ pub(crate) async fn send_from_offline_account(engine: &Arc<Engine>, cx: &Context
 /// request to send those clients the last items of the account in its `from` attribute.
 pub(crate) async fn on_peer_message(engine: &Arc<Engine>, cx: &Context, account: &Arc<Account>, stanza: &Stanza) {
     match (stanza.kind, &stanza.from, Event::extract_node(stanza)) {
-        (Kind::Message(_), _, Some(node)) => {
+        (Kind::Message(_), Some(owner), Some(node)) => {
+            engine.recent_notifications.record(owner, &node);
             legacy::on_notification(engine, cx, account, stanza).await;
             for message in engine.messages_for_clients(cx, &account.jid, &node, stanza) {
                 cx.send(message).await;
@@ -283,6 +285,10 @@ pub(crate) async fn send_visible(
         is_initial_presence,
     };
     send(engine, cx, LastItemOwners::VisibleTo(account.id, &groups), client).await;
+    if cx.session_node(&session.jid).is_some_and(|node| node != cx.node()) {
+        // The items may have been overtaken by notifications on the session's new node.
+        send_again(cx, &session.jid);
+    }
     if names.iter().any(|name| name == ns::LEGACY_BOOKMARKS)
         && let Some(message) = legacy::last_bookmarks(cx, account).await
     {
@@ -292,8 +298,16 @@ pub(crate) async fn send_visible(
 
 async fn send(engine: &Arc<Engine>, cx: &Context, owners: LastItemOwners<'_>, client: Client<'_>) {
     let to = client.jid;
+    let position = engine.recent_notifications.position();
     let items = load(engine, cx, owners, client).await;
+    let keys: Vec<u64> = items
+        .iter()
+        .map(|item| RecentNotifications::key(&item.from, item.node.name()))
+        .collect();
     deliver(engine, cx, to, items).await;
+    if engine.recent_notifications.includes_since(position, &keys) {
+        send_again(cx, to);
+    }
 }
 
 /// Loads the last items that the client wants and may read.
@@ -310,6 +324,9 @@ async fn load(engine: &Arc<Engine>, cx: &Context, owners: LastItemOwners<'_>, cl
         Ok(found) => found,
         Err(error) => {
             tracing::warn!(target: "pubsub", %error, "failed to load last items");
+            if error.is_transient() {
+                send_again(cx, client.jid);
+            }
             return Vec::new();
         }
     };
@@ -325,6 +342,13 @@ async fn load(engine: &Arc<Engine>, cx: &Context, owners: LastItemOwners<'_>, cl
         }
     }
     items
+}
+
+/// Makes the resync send a local client its last items again.
+fn send_again(cx: &Context, client: &Jid) {
+    if cx.is_bound(client) {
+        cx.resync().gaps.add(client, [Gap::LastItems]);
+    }
 }
 
 /// Returns whether `client` has blocked the publisher of a service's item. Such items are not sent from the publisher's
@@ -423,6 +447,9 @@ impl OutgoingItem {
                 },
                 Err(error) => {
                     tracing::warn!(target: "pubsub", %error, "failed to load last item");
+                    if error.is_transient() {
+                        send_again(cx, client);
+                    }
                     return;
                 }
             }

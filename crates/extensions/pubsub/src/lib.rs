@@ -31,6 +31,7 @@ mod pending;
 mod pep;
 mod permissions;
 mod requests;
+mod resync;
 mod service;
 mod settings;
 mod strangers;

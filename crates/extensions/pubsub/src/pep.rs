@@ -14,7 +14,7 @@ use protocol::{
     xep::{disco::Item, pubsub::NodeRequest},
 };
 use router::{
-    Account, Context, Disco, Feature, FilterResult, IqPayload, IqResult, IqTarget, Phase, Request, RoutingState,
+    Account, Context, Disco, Feature, FilterResult, Gap, IqPayload, IqResult, IqTarget, Phase, Request, RoutingState,
     Session, SharedGroupChange, Side, Xep, async_trait,
 };
 use tokio::time::{Instant, timeout};
@@ -465,6 +465,16 @@ impl Feature for Pubsub {
 
     async fn session_available(&self, cx: &Context, session: &Arc<Session>) {
         last_items::send_to_session(&self.engine, cx, session).await;
+    }
+
+    fn gaps_for(&self, _notice: &Stanza) -> Vec<Gap> {
+        vec![Gap::LastItems]
+    }
+
+    async fn fill_gap(&self, cx: &Context, session: &Arc<Session>, gap: &Gap) {
+        if *gap == Gap::LastItems && session.priority().is_some() {
+            last_items::send_to_session(&self.engine, cx, session).await;
+        }
     }
 
     fn presence_changed(&self, cx: &Context, session: &Arc<Session>, before: &Stanza) {

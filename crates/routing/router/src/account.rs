@@ -9,6 +9,7 @@
 
 mod new_account_limits;
 mod profile;
+mod push_ledger;
 mod registrations;
 
 use std::{
@@ -26,7 +27,11 @@ use storage::{
     AccountId, ArchivePreferences, ListQuota, LogId, LogUsage, RosterEdit, RosterEditOutcome, RosterItem, Storage,
     StorageError,
 };
-use tokio::sync::{Notify, OnceCell};
+use tokio::{
+    sync::{Notify, OnceCell},
+    task::JoinHandle,
+    time::Instant,
+};
 
 use crate::{
     correspondents::Correspondents,
@@ -38,7 +43,13 @@ use crate::{
 
 pub use new_account_limits::NewAccountLimits;
 pub use profile::{BlockedJids, Contacts, Profile};
+pub use push_ledger::PushLedger;
 pub use registrations::RegisteredRooms;
+
+/// Time that a stanza waits for a stale profile to be reloaded.
+const RELOAD_TIMEOUT: Duration = Duration::from_secs(1);
+/// Time after such a timeout for which stanzas use the stale profile, unless a resync reloads it sooner.
+const RELOAD_BACKOFF: Duration = Duration::from_secs(10);
 
 /// A local account. All of its sessions on this node share one instance.
 #[derive(Debug)]
@@ -56,6 +67,12 @@ pub struct Account {
     /// Time at which the account stops counting as new. `None` until a login or a database query has determined it.
     pub(crate) new_account_limits_until: parking_lot::Mutex<Option<jiff::Timestamp>>,
     profile: OnceCell<Profile>,
+    /// The profile changes that have yet to be pushed to local sessions.
+    pub push_ledger: PushLedger,
+    /// When a reload timed out, unless one has succeeded since.
+    reload_timed_out_at: parking_lot::Mutex<Option<Instant>>,
+    /// The latest notice from a peer that was moved to the background. Later ones wait for it.
+    pub(crate) last_notice: parking_lot::Mutex<Option<JoinHandle<()>>>,
     /// JIDs that the user has sent messages to. Those recorded in the database are added when the profile is loaded.
     pub(crate) correspondents: Arc<Correspondents>,
     /// Remote rooms that deliver their messages even while the user has not joined. Loaded with the profile.
@@ -110,6 +127,9 @@ impl Account {
             new_account_limits: ArcSwapOption::empty(),
             new_account_limits_until: parking_lot::Mutex::default(),
             profile: OnceCell::new(),
+            push_ledger: PushLedger::default(),
+            reload_timed_out_at: parking_lot::Mutex::default(),
+            last_notice: parking_lot::Mutex::default(),
             correspondents: Arc::default(),
             registered_rooms: RegisteredRooms::default(),
             change_lock: tokio::sync::Mutex::default(),
@@ -181,13 +201,17 @@ impl Account {
     /// Fails if the database is unavailable for the initial load. A failed reload returns the stale profile instead.
     pub async fn profile(&self, storage: &Storage) -> Result<&Profile, StorageError> {
         match self.profile.get() {
-            Some(profile) if self.is_fresh() => Ok(profile),
+            Some(profile) if self.is_fresh() || self.is_backing_off() => Ok(profile),
             Some(profile) => {
                 let reload = async {
                     let _guard = self.change_lock.lock().await;
                     self.reload(profile, storage).await
                 };
-                if let Err(error) = with_database_timeout(reload).await {
+                let result = tokio::time::timeout(RELOAD_TIMEOUT, reload).await.unwrap_or_else(|_| {
+                    *self.reload_timed_out_at.lock() = Some(Instant::now());
+                    Err(StorageError::timed_out("no response within 1 second"))
+                });
+                if let Err(error) = result {
                     tracing::warn!(target: "router", %error, "failed to reload changed account; using stale data");
                 }
                 Ok(profile)
@@ -207,6 +231,12 @@ impl Account {
         }
     }
 
+    fn is_backing_off(&self) -> bool {
+        self.reload_timed_out_at
+            .lock()
+            .is_some_and(|at| at.elapsed() < RELOAD_BACKOFF)
+    }
+
     pub(crate) fn is_fresh(&self) -> bool {
         self.invalidations.load(Ordering::Acquire) == self.invalidations_at_load.load(Ordering::Acquire)
     }
@@ -216,16 +246,23 @@ impl Account {
         if self.is_fresh() {
             return Ok(());
         }
+        self.replace_profile(profile, storage).await.map(drop)
+    }
+
+    /// Reloads the profile and returns the previous one. The caller must hold `change_lock`.
+    async fn replace_profile(&self, profile: &Profile, storage: &Storage) -> Result<Profile, StorageError> {
         let invalidations = self.invalidations.load(Ordering::Acquire);
-        profile.replace(Profile::load(self, storage).await?);
+        let stored = Profile::load(self, storage).await?;
+        let before = self.push_ledger.track(profile, || profile.replace(stored));
         self.invalidations_at_load.store(invalidations, Ordering::Release);
-        Ok(())
+        *self.reload_timed_out_at.lock() = None;
+        Ok(before)
     }
 
     /// Reloads the profile in case this node missed a change notification. Stanzas keep using the current profile in
     /// the meantime, so they do not wait for the database.
     ///
-    /// Returns the previous profile if the roster or blocklist turns out to have changed without a notification.
+    /// Returns the previous profile, or `None` if the profile could only be invalidated.
     pub(crate) async fn resync_profile(&self, storage: &Storage) -> Result<Option<Profile>, StorageError> {
         /// A change that is stuck in the database must not hold up the resync of other accounts.
         const LOCK_TIMEOUT: Duration = Duration::from_millis(500);
@@ -237,11 +274,17 @@ impl Account {
             return Ok(None);
         };
 
-        let invalidations = self.invalidations.load(Ordering::Acquire);
-        let before = profile.replace(Profile::load(self, storage).await?);
-        let was_missed = self.is_fresh() && !profile.has_same_lists(&before);
-        self.invalidations_at_load.store(invalidations, Ordering::Release);
-        Ok(was_missed.then_some(before))
+        self.replace_profile(profile, storage).await.map(Some)
+    }
+
+    /// Adds a committed block to the cached profile.
+    pub(crate) fn apply_block(&self, jids: impl Iterator<Item = Jid>) {
+        let Some(profile) = self.loaded_profile() else { return };
+        self.push_ledger.track(profile, || {
+            let mut blocked = BlockedJids::clone(&profile.blocked.load());
+            blocked.jids.extend(jids);
+            profile.blocked.store(Arc::new(blocked));
+        });
     }
 
     /// Marks the profile as stale, so that the next access reloads it.
@@ -380,7 +423,8 @@ impl Account {
             contacts.version = edited.version;
         }
         change(&mut contacts.items);
-        profile.contacts.store(Arc::new(contacts));
+        self.push_ledger
+            .track(profile, || profile.contacts.store(Arc::new(contacts)));
         self.notify_peers();
     }
 
@@ -389,13 +433,16 @@ impl Account {
     /// # Errors
     /// See [`storage::Blocking::add`].
     pub async fn block(&self, storage: &Storage, jids: &[Jid], quota: ListQuota) -> Result<(), StorageError> {
-        let profile = self.profile(storage).await?;
+        self.profile(storage).await?;
         let _guard = self.change_lock.lock().await;
         storage.blocking().add(self.id, jids, quota).await?;
-        let mut blocked = BlockedJids::clone(&profile.blocked.load());
-        blocked.jids.extend(jids.iter().cloned());
-        profile.blocked.store(Arc::new(blocked));
-        self.notify_peers();
+        self.apply_block(jids.iter().cloned());
+        if let Some(cluster_state) = &self.cluster_state {
+            cluster_state.send_all(&Frame::Blocked {
+                account: self.jid.as_str(),
+                jids: jids.iter().map(Jid::to_string).collect(),
+            });
+        }
         Ok(())
     }
 
@@ -414,7 +461,8 @@ impl Account {
             storage.blocking().remove(self.id, addresses).await?;
             profile.blocked.load().without(addresses)
         };
-        profile.blocked.store(Arc::new(blocked));
+        self.push_ledger
+            .track(profile, || profile.blocked.store(Arc::new(blocked)));
         self.notify_peers();
         Ok(())
     }

@@ -8,8 +8,8 @@ use protocol::{Condition, Element, Jid, Stanza, StanzaError, xep::Xep, xep::disc
 use storage::SessionData;
 
 use crate::{
-    Account, Context, Features, FilterResult, Phase, Profile, Providers, Request, RoutingState, Session, SessionEntry,
-    SharedGroupChange, Side,
+    Account, Context, Features, FilterResult, Gap, Phase, Profile, Providers, Request, RoutingState, Session,
+    SessionEntry, SharedGroupChange, Side,
 };
 
 /// A protocol extension.
@@ -135,6 +135,14 @@ pub trait Feature: Any + Send + Sync {
     /// Called when reloading an account from the database reveals a roster or blocklist change that this node missed.
     /// The account already has the new data, and `before` holds the old. Each node notifies only its own sessions.
     async fn profile_resynced(&self, _cx: &Context, _account: &Arc<Account>, _before: &Profile) {}
+
+    /// Returns the gaps of a session that moved away before [`Self::on_peer_message`] could handle `notice`.
+    fn gaps_for(&self, _notice: &Stanza) -> Vec<Gap> {
+        Vec::new()
+    }
+
+    /// Sends a session the current state for a gap, if it concerns this feature. To retry, add the gap again.
+    async fn fill_gap(&self, _cx: &Context, _session: &Arc<Session>, _gap: &Gap) {}
 
     /// Called before an account is deleted, while its data is still in the database.
     async fn account_removed(&self, _cx: &Context, _account: &Arc<Account>) {}

@@ -111,7 +111,9 @@ use storage::Storage;
 
 pub use abuse::{AbuseControl, Blocklist};
 pub use access::AccessControl;
-pub use account::{Account, BlockedJids, Contacts, NewAccountLimits, Profile, RegisteredRooms, RosterPushLock};
+pub use account::{
+    Account, BlockedJids, Contacts, NewAccountLimits, Profile, PushLedger, RegisteredRooms, RosterPushLock,
+};
 pub use accounts::Accounts;
 pub use admission::{Admission, room_removal_presence};
 pub use async_trait::async_trait;
@@ -156,7 +158,7 @@ pub use recent_recipients::RecentRecipients;
 pub use recipients::RecipientProvisioner;
 pub use replay::{ReplayOutcome, Replayer};
 pub use resend::MessageIdentity;
-pub use resync::{Resync, ResyncHandler, StaleSet};
+pub use resync::{Gap, Gaps, OwedPresence, Resync, ResyncHandler, StaleSet};
 pub use routing_state::{Request, RoutingState, UndeliveredMessage};
 pub use send_as::SentStanza;
 pub use sender_queues::SenderQueues;

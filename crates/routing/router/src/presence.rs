@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use protocol::{Jid, Kind, PresenceType, Stanza, StanzaError};
+use protocol::{Jid, Kind, PresenceType, Stanza, StanzaError, ns};
 
 use crate::{PipelinePoint, Router, RoutingState};
 
@@ -74,6 +74,11 @@ async fn deliver_to_sessions(router: &Arc<Router>, flow: &mut RoutingState<'_>, 
 fn is_remote(router: &Router, presence: &Stanza) -> bool {
     let from = presence.from.as_ref();
     from.is_some_and(|from| !router.hosts().contains(from.domain()) && !router.trust_policy.is_relay(from))
+}
+
+/// Returns whether the stanza is an occupant's presence.
+pub(crate) fn is_from_room(stanza: &Stanza) -> bool {
+    matches!(stanza.kind, Kind::Presence(_)) && stanza.has("x", ns::MUC_USER)
 }
 
 /// Returns the peers with sessions that match `to`. Each peer determines for itself which of them are available.

@@ -13,6 +13,7 @@ use crate::{
     inbox::{self, RemainingMessages},
     message_rules::should_store,
     peers::frame::MessageOutcome,
+    resync::presence,
 };
 
 /// Number of undelivered stanzas to reroute before yielding to other tasks.
@@ -73,6 +74,11 @@ impl Router {
             for feature in self.features().iter() {
                 feature.session_ended(&cx, session).await;
             }
+        }
+
+        if session.has_been_available() && self.cluster_state().remote_sessions.find(&session.jid).is_some() {
+            // A successor was bound while this node was away, and the session's end must not hide it.
+            presence::recheck_locally(&cx, &session.jid, &presence::audience(&cx, session));
         }
 
         let (rows, unstored) = inbox::partition_stored(queued);
@@ -138,6 +144,10 @@ fn end_when_active(router: Arc<Router>, session: Arc<Session>, undelivered: VecD
         // Only clean up locally. The peers announce the session's end and are responsible for its undelivered messages.
         drop(session.inbox.close_and_take());
         session.account.in_flight().end_session(session.generation);
+        router
+            .resync
+            .presence
+            .on_ended_while_fenced(&router.context(), &session);
         router.directory().remove(&session);
         session.set_ended();
     });

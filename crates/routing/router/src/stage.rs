@@ -183,7 +183,10 @@ impl Router {
         flow: &mut RoutingState<'_>,
         account: &Arc<Account>,
     ) -> Result<bool, StanzaError> {
-        if let Err(error) = account.profile(self.storage()).await {
+        // Room presence from a peer is handled on its link, which must not wait for a reload.
+        let accepts_stale =
+            flow.local_only && account.loaded_profile().is_some() && crate::presence::is_from_room(&flow.stanza);
+        if !accepts_stale && let Err(error) = account.profile(self.storage()).await {
             return Err(database_stanza_error("loading an account", &error));
         }
         flow.recipient = Some(account.clone());

@@ -168,6 +168,12 @@ impl Journal {
 }
 
 impl JournalCursor {
+    /// Returns a value that changes when the database server restarts or fails over, as of the previous read.
+    #[must_use]
+    pub fn epoch(&self) -> Option<i64> {
+        self.epoch
+    }
+
     /// Estimates the database time of the previous read. Takes the earlier of two estimates, because the database clock
     /// can step and the monotonic clock can stand still in a suspended VM.
     fn previous_read(&self, now: i64) -> i64 {

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use protocol::{Element, IqType, Jid, Stanza, ns};
+use protocol::{Child, Element, IqType, Jid, Stanza, ns};
 use router::{Account, Context, Session, SharedSubscription};
 use storage::{RosterEditOutcome, RosterItem, Subscription};
 
@@ -15,6 +15,18 @@ use super::State;
 pub(crate) fn interested_sessions(cx: &Context, account: &Account) -> impl Iterator<Item = Arc<Session>> + use<> {
     let sessions = cx.local_sessions(&account.jid);
     sessions.into_iter().filter(|session| session.is_interested())
+}
+
+/// Returns the JIDs of the items in a roster or blocklist push.
+pub(crate) fn item_jids(push: &Stanza) -> Vec<String> {
+    let Some(payload) = push.children.first().map(Child::to_element) else {
+        return Vec::new();
+    };
+    payload
+        .elements()
+        .filter_map(|item| item.get("jid"))
+        .map(str::to_owned)
+        .collect()
 }
 
 /// Copies a push for another session, giving it a fresh ID.

@@ -9,8 +9,8 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use protocol::{Child, Element, Jid, Stanza, StreamCondition, StreamError, ns};
-use router::{Account, Context, Profile, RosterPushLock, Session};
+use protocol::{Child, Element, Jid, Stanza, ns};
+use router::{Account, Context, Gap, Profile, RosterPushLock, Session};
 use storage::{ListQuota, RosterChange, RosterDelta, RosterEdit, RosterEditOutcome, RosterItem, StorageError};
 
 use super::{
@@ -22,8 +22,7 @@ use super::{
     },
 };
 
-/// Maximum number of missed changes to push in one batch. Beyond this, clients reload the full roster at their next
-/// login.
+/// Maximum number of missed changes to push in one batch. Beyond this, the resync pushes them gradually.
 const MAX_CATCH_UP_CHANGES: usize = 100;
 
 /// A roster edit that has been stored but not yet pushed.
@@ -89,6 +88,11 @@ impl StoredEdit {
         } = self;
         if edited.before != edited.after {
             let item = visible_change(account, &edited);
+            if item.is_some()
+                && let Some(changed) = edited.before.as_ref().or(edited.after.as_ref())
+            {
+                account.push_ledger.contact_pushed(&changed.jid, edited.after.as_ref());
+            }
             let query = Element::new("query", ns::ROSTER)
                 .attr(
                     "ver",
@@ -112,7 +116,11 @@ pub(crate) async fn push_peer_change(cx: &Context, account: &Account, notice: &S
         return;
     };
     let mut pushed_version = account.roster_push_lock().await;
-    let item = query.elements().next().map(|item| current_item(account, item, version));
+    let is_new = pushed_version.is_none_or(|last| last < version);
+    let item = query
+        .elements()
+        .next()
+        .map(|item| current_item(cx, account, item, version, is_new));
     push_in_order(cx, account, &mut pushed_version, version, item).await;
 }
 
@@ -137,9 +145,12 @@ pub(crate) async fn push_differences(cx: &Context, account: &Account, before: &P
     }
 
     if items.len() > MAX_CATCH_UP_CHANGES {
+        // Gaps are filled at the pace at which the client reads.
         for session in interested_sessions(cx, account) {
-            let text = "too many roster changes; log in again to reload the roster";
-            session.close(StreamError::with_text(StreamCondition::Reset, text));
+            let changed = items.iter().filter_map(|item| item.get("jid"));
+            cx.resync()
+                .gaps
+                .add(&session.jid, changed.map(|jid| Gap::RosterItem(jid.to_owned())));
         }
         return;
     }
@@ -149,13 +160,33 @@ pub(crate) async fn push_differences(cx: &Context, account: &Account, before: &P
 }
 
 /// Rebuilds an announced item from local state where possible, because shared groups may have changed in the meantime.
-fn current_item(account: &Account, announced: &Element, version: i64) -> Element {
-    let contacts = account.loaded_profile().map(Profile::contacts);
-    match (contacts, announced.get("jid")) {
-        (Some(contacts), Some(jid)) if contacts.version() >= version => {
-            item_or_removal(account, jid, contacts.get(jid).map(Arc::as_ref))
+/// `is_new` says whether the item is about to be pushed.
+fn current_item(cx: &Context, account: &Account, announced: &Element, version: i64, is_new: bool) -> Element {
+    let (Some(contacts), Some(jid)) = (account.loaded_profile().map(Profile::contacts), announced.get("jid")) else {
+        return announced.clone();
+    };
+    if contacts.version() < version {
+        // The database is unavailable or has lost the change.
+        for session in interested_sessions(cx, account) {
+            cx.resync().gaps.add(&session.jid, [Gap::RosterItem(jid.to_owned())]);
         }
-        _ => announced.clone(),
+        return announced.clone();
+    }
+
+    let item = contacts.get(jid).map(Arc::as_ref);
+    if is_new || contacts.version() == version {
+        account.push_ledger.contact_pushed(jid, item);
+    }
+    item_or_removal(account, jid, item)
+}
+
+/// Pushes the cached item for `jid` to a session that may have missed a change to it.
+pub(crate) async fn push_again(session: &Session, jid: &str) {
+    let account = &session.account;
+    let _push_lock = account.roster_push_lock().await;
+    if let Some(profile) = account.loaded_profile() {
+        let item = item_or_removal(account, jid, profile.contacts().get(jid).map(Arc::as_ref));
+        send_to_session(session, item_push(&session.jid, item, PARTIAL_VERSION));
     }
 }
 
@@ -206,6 +237,10 @@ async fn push_in_order(
         && changes.len() <= MAX_CATCH_UP_CHANGES
     {
         for (version, change) in changes {
+            match &change {
+                RosterChange::Put(put) => account.push_ledger.contact_pushed(&put.jid, Some(put)),
+                RosterChange::Removed(jid) => account.push_ledger.contact_pushed(jid, None),
+            }
             push_item(cx, account, Some(changed_item(account, &change)), version);
             *pushed_version = Some(version);
         }

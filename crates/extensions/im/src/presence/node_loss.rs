@@ -8,7 +8,7 @@ use std::{
 
 use parking_lot::Mutex;
 use protocol::{Jid, Kind, PresenceType};
-use router::{Account, Context, RoutingState, Session, SessionEntry};
+use router::{Account, Context, Gap, RoutingState, Session, SessionEntry};
 use storage::AccountId;
 
 use crate::contact::{
@@ -91,6 +91,14 @@ async fn announce_locally(directed: &PeerDirectedPresence, cx: &Context, lost: &
         let viewers = filter_authorized(cx, &account, viewers).await;
         for entry in lost.iter().filter(|entry| entry.jid.bare_str() == account.as_str()) {
             for viewer in viewers.iter().filter(|viewer| entry.is_shown_to(&viewer.jid)) {
+                // The client may be back on another node, and its presence can arrive ahead of its directory entry.
+                cx.resync()
+                    .gaps
+                    .add(&viewer.jid, [Gap::Presence(entry.jid.to_string())]);
+                if super::gaps::is_published(cx, &entry.jid, &viewer.jid) {
+                    continue;
+                }
+                cx.resync().presence.on_unavailable(&entry.jid, viewer.account.id);
                 send_to_session(viewer, copy_addressed_to(&unavailable(&entry.jid), &viewer.account.jid));
             }
         }

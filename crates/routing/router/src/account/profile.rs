@@ -87,11 +87,6 @@ impl Profile {
         }
     }
 
-    /// Returns whether both profiles have the same roster items and blocklist.
-    pub(super) fn has_same_lists(&self, other: &Self) -> bool {
-        self.contacts().items == other.contacts().items && self.blocked().jids == other.blocked().jids
-    }
-
     pub(crate) fn with_stranger_policy(self, policy: Option<StrangerPolicy>) -> Self {
         self.stranger_policy.store(policy.map(Arc::new));
         self

@@ -97,6 +97,21 @@ impl Forwarder {
                 by_node.entry(node).or_default().push(account.bare_str());
             }
         }
+        self.send_feature_messages(feature, by_node, stanza);
+    }
+
+    /// Sends a message about `accounts` to the same feature on every peer, which also reaches the sessions that this
+    /// node's directory does not list yet.
+    pub fn send_to_all_nodes<'a>(&self, feature: &str, accounts: impl IntoIterator<Item = &'a Jid>, stanza: &Stanza) {
+        if self.cluster_state.is_standalone() {
+            return;
+        }
+        let accounts: Vec<&str> = accounts.into_iter().map(Jid::bare_str).collect();
+        let nodes = self.cluster_state.peers().nodes().into_iter();
+        self.send_feature_messages(feature, nodes.map(|node| (node, accounts.clone())).collect(), stanza);
+    }
+
+    fn send_feature_messages(&self, feature: &str, by_node: BTreeMap<u64, Vec<&str>>, stanza: &Stanza) {
         let stanza = frame::encode_stanza(stanza);
         for (node, accounts) in by_node {
             for accounts in accounts.chunks(MAX_JIDS_PER_FRAME) {

@@ -77,6 +77,13 @@ pub(crate) enum Frame<'a> {
     MessagesWaiting { account: &'a str },
     /// The account's roster or blocklist has changed in the database.
     ProfileChanged { account: &'a str },
+    /// Like [`Frame::ProfileChanged`], but lets a node without the database enforce a block. Unblocking has no such
+    /// frame, because a late one could lift a newer block.
+    Blocked { account: &'a str, jids: Vec<String> },
+    /// The session with this full JID may have missed some state.
+    Gap { session: &'a str, gap: crate::Gap },
+    /// The sender has joined with sessions, and could not announce their PEP changes until now.
+    JoinedWithSessions,
     /// The account was created or deleted, so any cached data about it is invalid.
     EvictAccount { account: &'a str },
     /// Updates to the accounts whose clients may resend messages in a new session.

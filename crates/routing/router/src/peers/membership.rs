@@ -71,6 +71,7 @@ impl Router {
     pub async fn on_node_gone(self: &Arc<Self>, node: u64, undelivered: Vec<Bytes>) {
         // Stop trusting cached logins, because the peer may have changed a password without notifying the other nodes.
         self.storage().accounts().mark_login_cache_stale();
+        self.resync.resend_last_items(&self.context());
         self.forwarder.retry_undelivered_acks(node, &undelivered);
         let lost = self.cluster_state().remote_sessions.take(|entry| entry.node == node);
         // Return service messages before announcing the loss, so that services can preserve their ordering.
@@ -106,6 +107,11 @@ impl Router {
             for feature in self.features().iter() {
                 feature.unavailable_presence_lost(&cx, &unannounced).await;
             }
+        }
+
+        self.resync.presence.recheck(&self.context(), is_gone);
+        if !lost.is_empty() || !unannounced.is_empty() {
+            self.resync.on_fault();
         }
 
         let mut accounts_to_replay = self
@@ -170,6 +176,7 @@ impl Router {
             })
             .await;
 
+        self.membership.resync_sessions(self);
         for (node, frames) in undelivered {
             self.inbound.reroute_undelivered(self, node, frames).await;
         }
@@ -289,6 +296,18 @@ impl Membership {
                 }
             }
         }
+    }
+
+    /// Schedules the repair of what sessions on either side missed before this node joined.
+    fn resync_sessions(&self, router: &Arc<Router>) {
+        let cx = router.context();
+        if cx.all_local_sessions().is_empty() {
+            return;
+        }
+        self.resync.on_fault();
+        self.resync.resend_last_items(&cx);
+        self.resync.presence.recheck(&cx, |_| true);
+        self.cluster_state.send_all(&super::frame::Frame::JoinedWithSessions);
     }
 
     /// Republishes a session after a join, displacing older sessions with the same full JID.

@@ -50,6 +50,7 @@ mod late_acks;
 mod lock_message;
 mod log_barrier;
 mod membership;
+mod notice_queue;
 mod profile;
 mod receive;
 mod remote_sessions;

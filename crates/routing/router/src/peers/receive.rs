@@ -9,18 +9,21 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use protocol::{Jid, Kind, PresenceType, Stanza};
-use storage::{LogId, Storage};
+use storage::{Invalidation, LogId, Storage};
 
 use super::{
     SessionEntry,
     deliver::{DeliveryTargets, LogPosition, delivery},
     frame::{self, Frame, MessageOutcome},
+    notice_queue::{LastNotice, NoticeQueue},
 };
 use crate::{
-    Account, Accounts, Admission, ClusterState, Core, DeviceHooks, Features, Forwarder, InboxEntry, Replayer, Router,
-    RoutingState, Services, SessionDirectory, SessionTransfers, Tracer,
+    Account, Accounts, Admission, ClusterState, Context, Core, DeviceHooks, Features, Forwarder, Gap, InboxEntry,
+    Replayer, Router, RoutingState, Services, SessionDirectory, SessionTransfers, Tracer,
     correspondents::{self, CorrespondentLog},
     presence,
+    resync::{gaps::is_current, presence::presence_gaps},
+    session_directory::Sessions,
 };
 
 impl Router {
@@ -80,7 +83,10 @@ impl Router {
             }
             Frame::TransferComplete { to, is_intact } => self.transfers.on_complete(self, node, &to, is_intact),
             Frame::SessionMoved { generation, entry } => self.transfers.on_session_moved(self, node, generation, entry),
-            Frame::Flushed { jid, generation } => self.transfers.on_flushed(self, node, jid, generation),
+            Frame::Flushed { jid, generation } => {
+                self.resync.moves.on_flushed(node, jid);
+                self.transfers.on_flushed(self, node, jid, generation);
+            }
             Frame::Presence {
                 to,
                 is_sender_unavailable,
@@ -116,12 +122,10 @@ impl Router {
                 .replayer
                 .on_rows_released(self, node, generation, account, &rows, outcome),
             Frame::MessagesWaiting { account } => self.replayer.on_messages_waiting(self, account),
-            Frame::ProfileChanged { account } => {
-                if let Some(account) = self.accounts().get_cached(account) {
-                    account.invalidate_profile();
-                    self.device_hooks.profile_invalidated(self, account);
-                }
-            }
+            Frame::ProfileChanged { account } => self.inbound.on_profile_changed(self, account, &[]),
+            Frame::Blocked { account, jids } => self.inbound.on_profile_changed(self, account, &jids),
+            Frame::Gap { session, gap } => on_gap(self, session, gap),
+            Frame::JoinedWithSessions => self.resync.resend_last_items(&self.context()),
             Frame::EvictAccount { account } => {
                 if let Some(account) = self.accounts().get_cached(account) {
                     self.accounts().invalidate_local(&account.jid);
@@ -159,6 +163,7 @@ pub(crate) struct Inbound {
     correspondents: Arc<CorrespondentLog>,
     pub(super) replayer: Arc<Replayer>,
     features: Arc<Features>,
+    notices: NoticeQueue,
     pub(super) device_hooks: Arc<dyn DeviceHooks>,
     pub(super) transfers: Arc<SessionTransfers>,
 }
@@ -185,6 +190,7 @@ impl Inbound {
             correspondents: correspondents.clone(),
             replayer: replayer.clone(),
             features: features.clone(),
+            notices: NoticeQueue::new(),
             device_hooks: device_hooks.clone(),
             transfers: transfers.clone(),
         }
@@ -212,6 +218,19 @@ impl Inbound {
         old_entry
     }
 
+    fn on_profile_changed(&self, router: &Arc<Router>, account: &str, blocked: &[String]) {
+        let Some(account) = self.accounts.get_cached(account) else {
+            return;
+        };
+        if !blocked.is_empty() {
+            account.apply_block(blocked.iter().filter_map(|jid| jid.parse().ok()));
+            // The block may have been lifted while the frame was in transit.
+            router.resync.request(Invalidation::Profile(account.id));
+        }
+        account.invalidate_profile();
+        self.device_hooks.profile_invalidated(router, account);
+    }
+
     /// Delivers presence to the JIDs in `to` that have local sessions.
     async fn on_presence(
         &self,
@@ -235,11 +254,23 @@ impl Inbound {
                 .remote_sessions
                 .set_announced_unavailable(from, node, is_sender_unavailable);
         }
+        let cx = router.context();
         for to in to.iter().filter_map(|to| to.parse::<Jid>().ok()) {
-            let mut flow = RoutingState::new(stanza.clone().to(to), None);
-            flow.local_only = true;
-            // The sender's own node has already reported any error.
-            let _ = presence::route_inbound(router, &mut flow).await;
+            for moved in cx.resync().moves.missed_by(node, to.bare_str()) {
+                cx.resync().gaps.add(&moved, gaps_for_presence(&cx, &stanza));
+            }
+            let viewers = self.directory.sessions(to.bare_str());
+            let session = viewers.first().cloned();
+            let route = route_presence(cx.clone(), node, viewers, stanza.clone().to(to));
+            match session {
+                // Room presence must stay in order with the room's messages.
+                Some(session) if !presence::is_from_room(&stanza) => {
+                    self.notices
+                        .run(&cx, &session.account.last_notice, Box::pin(route))
+                        .await
+                }
+                _ => Box::pin(route).await,
+            }
         }
     }
 
@@ -279,15 +310,115 @@ impl Inbound {
             return;
         };
         let cx = router.context();
+        let name = feature.name();
         for account in accounts {
-            let Some(session) = self.directory.sessions(account).into_iter().next() else {
-                feature.late_node_message(&cx, stanza.clone()).await;
+            for moved in cx.resync().moves.missed_by(node, account) {
+                cx.resync().gaps.add(&moved, feature.gaps_for(&stanza));
+            }
+            let sessions = self.directory.sessions(account);
+            let Some(session) = sessions.first().cloned() else {
+                self.notices
+                    .run(
+                        &cx,
+                        &LastNotice::default(),
+                        Box::pin(handle_late_notice(cx.clone(), name, stanza.clone())),
+                    )
+                    .await;
                 continue;
             };
-            if session.account.profile(&self.storage).await.is_ok() {
-                feature.on_peer_message(&cx, &session.account, stanza.clone()).await;
+            if stanza.kind == Kind::Presence(PresenceType::Probe)
+                && let Some(from) = &stanza.from
+                && cx.session_node(from).is_some_and(|owner| owner != node)
+            {
+                // This node's directory may be behind, in which case the response goes astray.
+                let gap = Gap::Presence((*account).to_owned());
+                self.cluster_state.send(
+                    node,
+                    &Frame::Gap {
+                        session: from.as_str(),
+                        gap,
+                    },
+                );
             }
+            let notice = handle_notice(cx.clone(), name, sessions, stanza.clone());
+            self.notices
+                .run(&cx, &session.account.last_notice, Box::pin(notice))
+                .await;
         }
+    }
+}
+
+fn on_gap(router: &Router, session: &str, gap: Gap) {
+    if let Ok(session) = session.parse::<Jid>() {
+        router.resync.gaps.add(&session, [gap]);
+    }
+}
+
+/// Delivers presence from `node`. `viewers` are the recipient's sessions at the time the frame arrived.
+async fn route_presence(cx: Context, node: u64, viewers: Sessions, stanza: Stanza) {
+    let mut flow = RoutingState::new(stanza, None);
+    flow.local_only = true;
+    // The sender's own node has already reported any error.
+    let _ = presence::route_inbound(&cx.router, &mut flow).await;
+
+    let stanza = &flow.stanza;
+    let (Some(from), Some(first)) = (&stanza.from, viewers.first()) else {
+        return;
+    };
+    if from.is_bare() || !cx.hosts().contains(from.domain()) {
+        return;
+    }
+    let account = &first.account;
+    let is_contact = from.bare_str() == account.jid.as_str() || account.can_see_presence(from.bare_str());
+    match stanza.kind {
+        Kind::Presence(PresenceType::Available) if is_contact => {
+            cx.resync().presence.on_available(node, from, account.id)
+        }
+        Kind::Presence(PresenceType::Unavailable) => cx.resync().presence.on_unavailable(from, account.id),
+        _ => return,
+    }
+
+    // Presence from a session's former node may arrive after newer presence, or after the node's loss was announced.
+    let is_late = match cx.session_node(from) {
+        Some(owner) => owner != node,
+        None => !cx.nodes().contains(&node),
+    };
+    for viewer in &viewers {
+        if is_contact && (is_late || !is_current(&cx, viewer)) {
+            cx.resync().gaps.add(&viewer.jid, presence_gaps(from));
+        }
+    }
+}
+
+/// Returns the gaps of a session that has missed this presence.
+fn gaps_for_presence(cx: &Context, stanza: &Stanza) -> Vec<Gap> {
+    match &stanza.from {
+        Some(from) if !cx.hosts().contains(from.domain()) => vec![Gap::Presence(from.bare_str().to_owned())],
+        Some(from) if stanza.kind == Kind::Presence(PresenceType::Unavailable) => presence_gaps(from).into(),
+        Some(from) => vec![Gap::Presence(from.to_string())],
+        None => Vec::new(),
+    }
+}
+
+/// Passes a feature message to its feature. `sessions` are the account's sessions at the time the frame arrived.
+async fn handle_notice(cx: Context, feature: &'static str, sessions: Sessions, notice: Stanza) {
+    let (Some(feature), Some(first)) = (cx.features().find_by_name(feature), sessions.first()) else {
+        return;
+    };
+    let is_loaded = first.account.profile(cx.storage()).await.is_ok();
+    if is_loaded {
+        feature.on_peer_message(&cx, &first.account, notice.clone()).await;
+    }
+    for session in &sessions {
+        if !is_loaded || !is_current(&cx, session) {
+            cx.resync().gaps.add(&session.jid, feature.gaps_for(&notice));
+        }
+    }
+}
+
+async fn handle_late_notice(cx: Context, feature: &'static str, notice: Stanza) {
+    if let Some(feature) = cx.features().find_by_name(feature) {
+        feature.late_node_message(&cx, notice).await;
     }
 }
 

@@ -112,6 +112,10 @@ pub struct TransferredSession {
     /// The entry that the old node published for the session.
     pub(crate) entry: SessionEntry,
     pub(crate) snapshot: SessionSnapshot,
+    /// The roster and blocklist entries that have changed recently.
+    pub(crate) recent_changes: Vec<crate::Gap>,
+    /// Whether the old node may still have had to repair the session's state.
+    pub(crate) has_recent_fault: bool,
     /// Whether stored messages remain to be replayed.
     pub(crate) is_replay_due: bool,
     /// Encoded state needed to resume the stream.

@@ -18,7 +18,7 @@ use super::{
     transfer_out::transfer_failed,
 };
 use crate::{
-    Account, ClientInfo, Inbox, InboxEntry, Router, Session, SessionTransfers,
+    Account, ClientInfo, Gap, Inbox, InboxEntry, Router, Session, SessionTransfers,
     inbox::{self, RemainingMessages},
 };
 
@@ -134,6 +134,8 @@ impl SessionTransfers {
         let TransferredSession {
             entry,
             snapshot,
+            recent_changes,
+            has_recent_fault,
             is_replay_due,
             state,
             rooms,
@@ -182,6 +184,11 @@ impl SessionTransfers {
         match self.cluster_state.peers().replace(&entry, session.entry()).await {
             Ok(()) => {
                 self.announce_takeover(router, &entry, &session, has_stream);
+                account.push_ledger.add_recent(recent_changes);
+                self.resync.moves.on_arrival(&session.jid);
+                if has_recent_fault || self.resync.moves.has_recent_fault() {
+                    self.resync.gaps.add(&session.jid, [Gap::Unknown]);
+                }
                 let cx = router.context();
                 for feature in self.features.iter() {
                     feature.session_moved(&cx, &session).await;

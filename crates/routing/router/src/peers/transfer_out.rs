@@ -193,6 +193,8 @@ impl SessionTransfers {
         let transferred = TransferredSession {
             entry: session.entry(),
             snapshot: session.snapshot(),
+            recent_changes: session.account.push_ledger.recent(),
+            has_recent_fault: self.resync.moves.has_recent_fault() || self.storage.is_unavailable(),
             is_replay_due: !session.inbox.is_replay_complete(),
             state,
             rooms: session.joined_rooms(),
@@ -282,6 +284,9 @@ impl SessionTransfers {
             if transfer.session.jid != entry.jid || transfer.to != node || transfer.moved_to.is_some() {
                 return;
             }
+            self.resync
+                .moves
+                .on_departure(&entry.jid, &must_flush - &transfer.flushed);
             transfer.moved_to = Some(TransferDestination {
                 generation: entry.generation,
                 must_flush,

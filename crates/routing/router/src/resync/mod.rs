@@ -17,8 +17,14 @@
 //! | a commit had an unknown outcome | the next poll, since the journal row commits with the change |
 //! | the node was expelled from its cluster | a run in [`Router::join`], before the node serves its sessions again |
 //! | a failover lost commits | a run for [`Invalidation::Everything`], which follows every database failover or restart |
+//!
+//! Clients hold copies too. The [push ledger](crate::PushLedger) finds the roster and blocklist changes that an account's
+//! sessions were not told about, and a [`Gap`] names anything else that a session may have missed.
 
+pub(crate) mod gaps;
 mod logins;
+mod moves;
+pub(crate) mod presence;
 mod profiles;
 
 use std::{
@@ -36,7 +42,9 @@ use tokio::time::sleep;
 
 use crate::{Account, Context, Router, database_timeout::with_database_timeout};
 
+pub use gaps::{Gap, Gaps};
 pub(crate) use logins::{REVOKED_FLAG, close_deleted_account_sessions};
+pub use presence::OwedPresence;
 
 /// Interval between polls of the journal, which bounds the delay of a change whose notification was missed.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -47,6 +55,11 @@ const SWEEP_BATCH: usize = 250;
 
 /// Polls the change journal and notifies the registered handlers when their cached data is stale.
 pub struct Resync {
+    /// The state that sessions may have missed.
+    pub gaps: Gaps,
+    /// The unavailable presence that has yet to be sent.
+    pub presence: OwedPresence,
+    pub(crate) moves: moves::Moves,
     handlers: Mutex<Vec<Arc<dyn ResyncHandler>>>,
     /// Work for the next run. Bounded by the number of accounts and rooms.
     requested: Mutex<HashSet<Invalidation>>,
@@ -117,6 +130,9 @@ impl Resync {
         let handlers: Vec<Arc<dyn ResyncHandler>> =
             vec![Arc::new(logins::LoginResync), Arc::new(profiles::ProfileResync)];
         Self {
+            gaps: Gaps::default(),
+            presence: OwedPresence::default(),
+            moves: moves::Moves::default(),
             handlers: Mutex::new(handlers),
             requested: Mutex::default(),
             sweep_queue: Mutex::default(),
@@ -144,7 +160,13 @@ impl Resync {
         }
         let mut progress = self.progress.lock().await;
         let journal = cx.storage().journal();
-        let mut changes = with_database_timeout(journal.read(&mut progress.cursor)).await?;
+        let epoch = progress.cursor.epoch();
+        let read = with_database_timeout(journal.read(&mut progress.cursor)).await;
+        let mut changes = read.inspect_err(|_| self.on_fault())?;
+        if epoch.is_some() && epoch != progress.cursor.epoch() {
+            self.on_fault();
+            self.resend_last_items(cx);
+        }
         changes.extend(std::mem::take(&mut *self.requested.lock()));
         if progress.pending.values().all(HashSet::is_empty) {
             let mut sweep_queue = self.sweep_queue.lock();
@@ -168,7 +190,28 @@ impl Resync {
                 Err(error) => result = Err(error),
             }
         }
+
+        self.moves.expire();
+        if cx.is_active() {
+            self.presence.announce_ended(cx);
+            self.presence.prune(cx);
+            self.gaps.start_filling(cx);
+        }
         result
+    }
+
+    /// Records a fault, whose repair may bypass the sessions that move between nodes around this time.
+    pub(crate) fn on_fault(&self) {
+        self.moves.on_fault(&self.gaps);
+    }
+
+    /// Schedules PEP last items for all local sessions, because notifications or commits may have been lost.
+    pub(crate) fn resend_last_items(&self, cx: &Context) {
+        for session in cx.all_local_sessions() {
+            if session.priority().is_some() {
+                self.gaps.add(&session.jid, [Gap::LastItems]);
+            }
+        }
     }
 
     /// Runs a resync every second until the storage is closed.
@@ -218,6 +261,8 @@ impl Router {
     /// Resyncs everything after a database failover has lost commits.
     pub async fn on_commits_lost(self: &Arc<Self>) {
         self.resync.request(Invalidation::Everything);
+        self.resync.on_fault();
+        self.resync.resend_last_items(&self.context());
         for session in self.directory().all() {
             // Clients may have cached roster items that the failover lost. Reset the last pushed version to 0, which no
             // roster has, so that the next roster push makes clients reload the whole roster.

@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Mutex};
 
-use protocol::{Condition, ns, xep::avatar::Avatar};
+use protocol::{Condition, Kind, PresenceType, ns, xep::avatar::Avatar};
 use router::{Context, ResyncHandler, StaleSet, async_trait};
 use storage::{Invalidation, StorageError};
 use testkit::{stanza_errors::send_expecting_error, test_cluster::ClusterHarness};
@@ -63,6 +63,83 @@ async fn missed_avatar_appears_in_presence() {
     phone.waits_for_stanza().await;
     let presence = phone.session.presence().expect("the phone is online").to_xml();
     assert!(presence.contains(&avatar.id()), "{presence}");
+}
+
+#[tokio::test]
+async fn list_change_is_pushed_once_whether_its_notice_is_prompt_late_or_lost() {
+    for payload in [
+        "<block xmlns='urn:xmpp:blocking'><item jid='tybalt@localhost'/></block>",
+        "<query xmlns='jabber:iq:roster'><item jid='tybalt@localhost'/></query>",
+    ] {
+        for notice in ["prompt", "late", "lost"] {
+            let cluster = ClusterHarness::open(2).await;
+            let mut laptop = cluster.harness(1).client("juliet@localhost/laptop").await;
+            let mut phone = cluster.harness(2).online("juliet@localhost/phone").await;
+            phone
+                .sends("<iq type='get' id='list'><blocklist xmlns='urn:xmpp:blocking'/></iq>")
+                .await;
+            cluster.settle().await;
+            phone.skips();
+
+            if notice != "prompt" {
+                cluster.cut(1, 2);
+            }
+            laptop.sends(&format!("<iq type='set' id='set'>{payload}</iq>")).await;
+            cluster.settle().await;
+            if notice == "lost" {
+                cluster.drop_frames(1, 2);
+            }
+
+            // An unrelated reload must not hide the change from the resync.
+            let router = &cluster.harness(2).router;
+            router.accounts().reload_profile("juliet@localhost");
+            phone
+                .session
+                .account
+                .profile(router.storage())
+                .await
+                .expect("profile should load");
+            resync(&cluster, 2).await;
+            phone.waits_for_stanza().await;
+            let push = phone.next_stanza().expect("a push should arrive").to_xml();
+            assert!(push.contains("tybalt@localhost"), "{notice}: {push}");
+
+            cluster.heal(1, 2);
+            cluster.settle().await;
+            phone.receives_nothing();
+        }
+    }
+}
+
+#[tokio::test]
+async fn owed_unavailable_presence_survives_its_node() {
+    for stanza in [
+        "<iq type='set' id='b'><block xmlns='urn:xmpp:blocking'><item jid='juliet@localhost'/></block></iq>",
+        "<iq type='set' id='i'><query xmlns='jabber:iq:privacy'><active name='invisible'/></query></iq>",
+        "<presence type='unsubscribed' to='juliet@localhost'/>",
+    ] {
+        let cluster = ClusterHarness::open(2).await;
+        cluster
+            .harness(1)
+            .make_contacts("juliet@localhost", "romeo@localhost")
+            .await;
+        let mut juliet = cluster.harness(1).online("juliet@localhost/balcony").await;
+        let mut romeo = cluster.harness(2).online("romeo@localhost/orchard").await;
+        cluster.settle().await;
+        juliet.skips();
+
+        cluster.cut(2, 1);
+        romeo.sends(stanza).await;
+        resync(&cluster, 1).await;
+        cluster.kill(2).await;
+        cluster.settle().await;
+        resync(&cluster, 1).await;
+        cluster.settle().await;
+
+        let received = std::iter::from_fn(|| juliet.next_stanza());
+        let unavailable = received.filter(|presence| presence.kind == Kind::Presence(PresenceType::Unavailable));
+        assert_eq!(unavailable.count(), 1, "{stanza}");
+    }
 }
 
 /// Records how many profiles each run covers.

@@ -1,0 +1,95 @@
+//! Resends presence that a session may have missed during a fault or a move between nodes.
+
+use std::collections::HashSet;
+
+use protocol::Jid;
+use router::{Context, Gap, Session};
+
+use crate::contact::audience::{
+    broadcast, fetch_presence, hide_local_presence, may_see, send_to_session, show_local_presence, unavailable,
+};
+
+pub(super) async fn fill(cx: &Context, session: &Session, gap: &Gap) {
+    let account = &session.account;
+    if session.priority().is_none() {
+        return;
+    }
+    let address = match gap {
+        Gap::Unknown => return exchange_all(cx, session).await,
+        Gap::Resources(jid) | Gap::Departure(jid) | Gap::Presence(jid) | Gap::Probe(jid) | Gap::Hide(jid) => jid,
+        Gap::RosterItem(_) | Gap::BlocklistItem(_) | Gap::LastItems => return,
+    };
+    let Ok(jid) = address.parse::<Jid>() else { return };
+
+    match gap {
+        Gap::Resources(_) => reset(cx, session, &jid).await,
+        Gap::Departure(_) => match is_shown(cx, &jid, &session.jid).await {
+            Some(true) => {}
+            Some(false) => reset(cx, session, &jid).await,
+            None => cx.resync().gaps.add(&session.jid, [gap.clone()]),
+        },
+        Gap::Presence(_) => fetch(cx, session, &jid).await,
+        Gap::Probe(_) if may_see(account, &jid) => show_local_presence(cx, account, &jid).await,
+        Gap::Hide(_) => hide_local_presence(cx, account, &jid).await,
+        _ => {}
+    }
+}
+
+/// Rebroadcasts the session's presence, and schedules that of each contact to be sent afresh.
+async fn exchange_all(cx: &Context, session: &Session) {
+    let account = &session.account;
+    let mut contacts: HashSet<String> = cx.watched_jids(account).iter().map(Jid::to_string).collect();
+    contacts.extend(account.shared_roster().contacts.keys().map(ToString::to_string));
+    contacts.insert(account.jid.to_string());
+    cx.resync()
+        .gaps
+        .add(&session.jid, contacts.into_iter().map(Gap::Resources));
+
+    if let Some(presence) = session.presence() {
+        super::send_to_own_sessions(cx, account, &presence);
+        if !session.is_invisible() {
+            broadcast(cx, session, &presence).await;
+        }
+    }
+}
+
+/// Returns whether `viewer` should see `resource` as available, or `None` if the database is unavailable.
+async fn is_shown(cx: &Context, resource: &Jid, viewer: &Jid) -> Option<bool> {
+    if !is_published(cx, resource, viewer) {
+        return Some(false);
+    }
+    let Some(account) = cx.find_account(&resource.to_bare()).await.ok()? else {
+        return Some(false);
+    };
+    account.profile(cx.storage()).await.ok()?;
+    Some(may_see(&account, viewer))
+}
+
+/// Returns whether the session directory lists `resource` as available and not invisible to `viewer`.
+pub(super) fn is_published(cx: &Context, resource: &Jid, viewer: &Jid) -> bool {
+    cx.resources(resource)
+        .iter()
+        .any(|entry| entry.jid == *resource && entry.is_shown_to(viewer))
+}
+
+/// Marks `jid` as unavailable, then fetches whatever presence it still has.
+async fn reset(cx: &Context, session: &Session, jid: &Jid) {
+    if !is_blocked(session, jid) {
+        send_to_session(session, unavailable(jid).to(session.account.jid.clone()));
+        cx.resync().presence.on_unavailable(jid, session.account.id);
+        fetch(cx, session, jid).await;
+    }
+}
+
+async fn fetch(cx: &Context, session: &Session, jid: &Jid) {
+    let contact = jid.to_bare();
+    let is_watched = contact == session.account.jid || session.account.can_see_presence(contact.as_str());
+    if is_watched && !is_blocked(session, jid) && (jid.is_bare() || cx.is_bound(jid)) {
+        fetch_presence(cx, session, &HashSet::from([contact])).await;
+    }
+}
+
+fn is_blocked(session: &Session, jid: &Jid) -> bool {
+    let profile = session.account.loaded_profile();
+    jid.bare_str() != session.jid.bare_str() && profile.is_some_and(|profile| profile.blocked().matches(jid))
+}

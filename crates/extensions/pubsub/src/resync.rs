@@ -1,0 +1,103 @@
+//! Detects when clients may hold outdated PEP items, so that the resync sends them the last items again.
+
+use std::{
+    collections::VecDeque,
+    hash::{DefaultHasher, Hash, Hasher},
+    time::Duration,
+};
+
+use parking_lot::Mutex;
+use protocol::Jid;
+use router::{Context, Gap};
+
+use crate::owner::Owner;
+
+const RETRY_DELAY: Duration = Duration::from_secs(1);
+/// Number of notifications that [`RecentNotifications`] remembers.
+const MAX_RECENT: usize = 1024;
+
+/// Guards a commit. Unless it is confirmed, the owner's audience is resynced once the outcome is known.
+pub(crate) struct PendingCommit<'a> {
+    cx: &'a Context,
+    owner: Option<&'a Owner>,
+}
+
+impl<'a> PendingCommit<'a> {
+    pub(crate) fn new(cx: &'a Context, owner: &'a Owner) -> Self {
+        Self { cx, owner: Some(owner) }
+    }
+
+    /// Records that the commit has succeeded. A fenced node still needs the resync, as it cannot notify its peers.
+    pub(crate) fn confirm(&mut self) {
+        if self.cx.is_active() {
+            self.owner = None;
+        }
+    }
+}
+
+impl Drop for PendingCommit<'_> {
+    fn drop(&mut self) {
+        if let Some(account) = self.owner.and_then(|owner| owner.account.as_ref())
+            && let Ok(runtime) = tokio::runtime::Handle::try_current()
+        {
+            runtime.spawn(resync_audience(self.cx.clone(), Owner::account(account)));
+        }
+    }
+}
+
+async fn resync_audience(cx: Context, owner: Owner) {
+    // A new transaction locks the account, and so waits until the earlier one has committed or rolled back.
+    while cx
+        .storage()
+        .pubsub()
+        .begin(&owner.stored)
+        .await
+        .is_err_and(|error| error.is_transient())
+    {
+        tokio::time::sleep(RETRY_DELAY).await;
+    }
+    cx.wait_until_active().await;
+
+    let Some(account) = &owner.account else { return };
+    for watcher in cx.watchers(account).iter().chain([&account.jid]) {
+        for resource in cx.resources(watcher) {
+            cx.resync().gaps.add(&resource.jid, [Gap::LastItems]);
+        }
+    }
+}
+
+/// The PEP nodes with the latest notifications, each with a sequence number. A last item that was read before a
+/// notification but sent after it would leave the client with the older item.
+#[derive(Default)]
+pub(crate) struct RecentNotifications(Mutex<VecDeque<(u64, u64)>>);
+
+impl RecentNotifications {
+    pub(crate) fn key(owner: &Jid, node: &str) -> u64 {
+        let mut hasher = DefaultHasher::new();
+        (owner.as_str(), node).hash(&mut hasher);
+        hasher.finish()
+    }
+
+    pub(crate) fn record(&self, owner: &Jid, node: &str) {
+        let key = Self::key(owner, node);
+        let mut recent = self.0.lock();
+        let (position, last_key) = recent.back().copied().unwrap_or_default();
+        if last_key == key {
+            recent.pop_back();
+        } else if recent.len() == MAX_RECENT {
+            recent.pop_front();
+        }
+        recent.push_back((position + 1, key));
+    }
+
+    pub(crate) fn position(&self) -> u64 {
+        self.0.lock().back().map_or(0, |(position, _)| *position)
+    }
+
+    /// Returns whether any of `keys` was recorded after the position `start`.
+    pub(crate) fn includes_since(&self, start: u64, keys: &[u64]) -> bool {
+        let recent = self.0.lock();
+        let mut newer = recent.iter().rev().take_while(|(position, _)| *position > start);
+        newer.any(|(_, key)| keys.contains(key))
+    }
+}

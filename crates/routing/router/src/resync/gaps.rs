@@ -1,0 +1,123 @@
+//! Resends state that individual sessions may have missed.
+//!
+//! A [`Gap`] names the state, never its value, so filling it late or twice is harmless. Gaps are filled in the
+//! background after a resync run has reached the database, and follow their session to other nodes.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    mem::take,
+    sync::Arc,
+};
+
+use parking_lot::Mutex;
+use protocol::Jid;
+use serde::{Deserialize, Serialize};
+
+use crate::{Context, Session, database_timeout::with_database_timeout, peers::frame::Frame};
+
+/// Maximum number of gaps per session, which is well above the number of contacts that an account can have online.
+const MAX_GAPS: usize = 100_000;
+
+/// State that a session may have missed. Gaps are filled in the order of these variants.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Gap {
+    /// Anything, because the session moved between nodes during a fault.
+    Unknown,
+    /// The roster item for this JID.
+    RosterItem(String),
+    /// Whether this JID is blocked.
+    BlocklistItem(String),
+    /// Which resources of this bare JID are available.
+    Resources(String),
+    /// Unavailable presence from this full JID, which the session's account has been allowed to see.
+    Departure(String),
+    /// Available presence from this bare or full JID.
+    Presence(String),
+    /// A request to show the session's own presence to this JID.
+    Probe(String),
+    /// A request to hide the session's own presence from this JID.
+    Hide(String),
+    /// PEP last items.
+    LastItems,
+}
+
+/// The unfilled gaps of each full JID.
+#[derive(Default)]
+pub struct Gaps {
+    by_session: Mutex<BTreeMap<String, BTreeSet<Gap>>>,
+    /// Held by the task that fills gaps. One task at a time limits the load on the database.
+    filling: Arc<tokio::sync::Mutex<()>>,
+}
+
+impl Gaps {
+    /// Records gaps of the session with this full JID, which may be on any node.
+    pub fn add(&self, session: &Jid, gaps: impl IntoIterator<Item = Gap>) {
+        let mut by_session = self.by_session.lock();
+        let known = by_session.entry(session.to_string()).or_default();
+        let room = MAX_GAPS.saturating_sub(known.len());
+        known.extend(gaps.into_iter().take(room));
+    }
+
+    pub(super) fn start_filling(&self, cx: &Context) {
+        let Ok(guard) = self.filling.clone().try_lock_owned() else {
+            return;
+        };
+        if self.by_session.lock().is_empty() {
+            return;
+        }
+
+        let context = cx.clone();
+        cx.spawn(async move {
+            let _guard = guard;
+            context.resync().gaps.fill_all(&context).await;
+        });
+    }
+
+    async fn fill_all(&self, cx: &Context) {
+        let by_session = take(&mut *self.by_session.lock());
+        // A lost peer's last commit may still be waiting for a standby. The flush waits for that peer's fence, which
+        // commits later.
+        let is_flushed = with_database_timeout(cx.storage().log().flush_messages()).await.is_ok();
+
+        for (address, gaps) in by_session {
+            let Ok(jid) = address.parse::<Jid>() else { continue };
+            let cluster_state = cx.router.cluster_state();
+            if !is_flushed || !cx.is_active() {
+                self.add(&jid, gaps);
+            } else if let Some(session) = cx.router.directory().find(&jid) {
+                self.fill(cx, &session, gaps).await;
+            } else if let Some(entry) = cluster_state.remote_sessions.find(&jid) {
+                for gap in gaps {
+                    cluster_state.send(entry.node, &Frame::Gap { session: &address, gap });
+                }
+            }
+        }
+    }
+
+    async fn fill(&self, cx: &Context, session: &Arc<Session>, mut gaps: BTreeSet<Gap>) {
+        if gaps.contains(&Gap::Unknown) {
+            gaps.extend(session.account.push_ledger.recent());
+            gaps.insert(Gap::LastItems);
+        }
+
+        let is_loaded = session.account.profile(cx.storage()).await.is_ok();
+        for gap in gaps {
+            let has_room = session.inbox.queued_count() <= session.inbox.capacity() / 2;
+            let is_ready = is_loaded && has_room && !cx.storage().is_unavailable();
+            if is_ready {
+                for feature in cx.features().iter() {
+                    feature.fill_gap(cx, session, &gap).await;
+                }
+            }
+            if !is_ready || !is_current(cx, session) {
+                self.add(&session.jid, [gap]);
+            }
+        }
+    }
+}
+
+/// Returns whether the session has neither ended nor moved away.
+pub(crate) fn is_current(cx: &Context, session: &Session) -> bool {
+    let current = cx.router.directory().find(&session.jid);
+    current.is_some_and(|current| current.generation == session.generation)
+}

@@ -1,0 +1,95 @@
+//! Detects the [gaps](Gap) of sessions that move between nodes.
+//!
+//! Each node notifies and repairs only its own sessions. A moving session misses both if its new node acts before it
+//! arrives, and its old node after it has left.
+
+use std::{
+    collections::{HashMap, HashSet},
+    time::Duration,
+};
+
+use parking_lot::Mutex;
+use protocol::Jid;
+use tokio::time::Instant;
+
+use super::{Gap, Gaps};
+
+/// A move and a fault that are at most this far apart are assumed to have overlapped.
+const FAULT_WINDOW: Duration = Duration::from_secs(30);
+/// How long frames are expected for a session that has left. Must exceed the time that a link can stall.
+const LATE_FRAME_WINDOW: Duration = Duration::from_secs(120);
+
+/// Recent session transfers to and from this node.
+#[derive(Default)]
+pub(crate) struct Moves {
+    last_fault: Mutex<Option<Instant>>,
+    arrivals: Mutex<HashMap<Jid, Instant>>,
+    /// Keyed by bare JID.
+    departures: Mutex<HashMap<Jid, Vec<Departure>>>,
+}
+
+struct Departure {
+    session: Jid,
+    /// Peers that may still send the session's notifications here.
+    unaware: HashSet<u64>,
+    at: Instant,
+}
+
+impl Moves {
+    pub(crate) fn on_fault(&self, gaps: &Gaps) {
+        *self.last_fault.lock() = Some(Instant::now());
+        for (session, _) in self.arrivals.lock().drain() {
+            gaps.add(&session, [Gap::Unknown]);
+        }
+    }
+
+    pub(crate) fn has_recent_fault(&self) -> bool {
+        self.last_fault.lock().is_some_and(|at| at.elapsed() < FAULT_WINDOW)
+    }
+
+    pub(crate) fn on_arrival(&self, session: &Jid) {
+        self.arrivals.lock().insert(session.clone(), Instant::now());
+    }
+
+    pub(crate) fn on_departure(&self, session: &Jid, unaware: HashSet<u64>) {
+        let departure = Departure {
+            session: session.clone(),
+            unaware,
+            at: Instant::now(),
+        };
+        self.departures
+            .lock()
+            .entry(session.to_bare())
+            .or_default()
+            .push(departure);
+    }
+
+    /// Records that `node` has learned of the session's move.
+    pub(crate) fn on_flushed(&self, node: u64, session: &str) {
+        let Ok(session) = session.parse::<Jid>() else { return };
+        let mut departures = self.departures.lock();
+        for departure in departures.get_mut(session.bare_str()).into_iter().flatten() {
+            if departure.session == session {
+                departure.unaware.remove(&node);
+            }
+        }
+    }
+
+    /// Returns the account's sessions that have left, but that `node` still assumes to be here.
+    pub(crate) fn missed_by(&self, node: u64, account: &str) -> Vec<Jid> {
+        let departures = self.departures.lock();
+        let of_account = departures.get(account).into_iter().flatten();
+        of_account
+            .filter(|departure| departure.unaware.contains(&node))
+            .map(|departure| departure.session.clone())
+            .collect()
+    }
+
+    pub(super) fn expire(&self) {
+        self.arrivals.lock().retain(|_, at| at.elapsed() < FAULT_WINDOW);
+        self.departures.lock().retain(|_, departures| {
+            departures.retain(|departure| !departure.unaware.is_empty() && departure.at.elapsed() < LATE_FRAME_WINDOW);
+            !departures.is_empty()
+        });
+    }
+}

@@ -1,0 +1,142 @@
+//! Tracks the unavailable presence that is owed, so that it is not lost with a node.
+//!
+//! The session directory and the rosters say who may see a session now, but not who still believes it to be available
+//! because a block, an unsubscription or a change to invisibility was never announced.
+
+use std::{
+    collections::{BTreeSet, HashMap, HashSet},
+    mem::take,
+    time::Duration,
+};
+
+use parking_lot::Mutex;
+use protocol::{Jid, PresenceType, Stanza};
+use storage::AccountId;
+use tokio::time::Instant;
+
+use super::Gap;
+use crate::{Context, Session};
+
+/// Maximum number of viewers tracked per remote session. The others still learn that a visible session was lost.
+const MAX_VIEWERS: usize = 256;
+/// Interval at which the records of ended sessions are dropped.
+const PRUNE_INTERVAL: Duration = Duration::from_secs(300);
+
+/// The unavailable presence that peers owe to this node's accounts, and that this node owes after being fenced.
+#[derive(Default)]
+pub struct OwedPresence {
+    shown: Mutex<HashMap<Jid, Shown>>,
+    pruned_at: Mutex<Option<Instant>>,
+    /// Bounded by the number of sessions, since a fenced node binds no new ones.
+    ended: Mutex<Vec<Ended>>,
+}
+
+/// The accounts that have received a remote session's available presence, and the node that last sent it.
+#[derive(Default)]
+struct Shown {
+    node: u64,
+    viewers: BTreeSet<i64>,
+}
+
+/// A session that ended while this node was fenced.
+struct Ended {
+    session: Jid,
+    /// This node's ID at the time.
+    node: u64,
+    audience: HashSet<Jid>,
+}
+
+impl OwedPresence {
+    pub(crate) fn on_available(&self, node: u64, session: &Jid, viewer: AccountId) {
+        let mut shown = self.shown.lock();
+        let record = shown.entry(session.clone()).or_default();
+        record.node = node;
+        if record.viewers.len() < MAX_VIEWERS {
+            record.viewers.insert(viewer.get());
+        }
+    }
+
+    /// Records that `viewer` was sent unavailable presence from the remote `session`.
+    pub fn on_unavailable(&self, session: &Jid, viewer: AccountId) {
+        let mut shown = self.shown.lock();
+        if let Some(record) = shown.get_mut(session) {
+            record.viewers.remove(&viewer.get());
+            if record.viewers.is_empty() {
+                shown.remove(session);
+            }
+        }
+    }
+
+    /// Rechecks the presence that came from nodes whose later frames may have been lost.
+    pub(crate) fn recheck(&self, cx: &Context, is_affected: impl Fn(u64) -> bool) {
+        let mut by_viewer: HashMap<i64, Vec<Jid>> = HashMap::new();
+        for (session, record) in self.shown.lock().iter().filter(|(_, record)| is_affected(record.node)) {
+            for viewer in &record.viewers {
+                by_viewer.entry(*viewer).or_default().push(session.clone());
+            }
+        }
+        for viewer in cx.all_local_sessions() {
+            for session in by_viewer.get(&viewer.account.id.get()).into_iter().flatten() {
+                cx.resync().gaps.add(&viewer.jid, presence_gaps(session));
+            }
+        }
+    }
+
+    pub(crate) fn on_ended_while_fenced(&self, cx: &Context, session: &Session) {
+        if session.priority().is_some() {
+            let ended = Ended {
+                session: session.jid.clone(),
+                node: cx.node(),
+                audience: audience(cx, session),
+            };
+            self.ended.lock().push(ended);
+        }
+    }
+
+    /// Announces the sessions that ended while this node was fenced.
+    pub(super) fn announce_ended(&self, cx: &Context) {
+        let ended = take(&mut *self.ended.lock());
+        for Ended {
+            session,
+            node,
+            audience,
+        } in ended
+        {
+            recheck_locally(cx, &session, &audience);
+            // Peers that expelled this node have announced its sessions themselves.
+            let successor = cx.router.directory().find(&session);
+            if node == cx.node() && successor.is_none_or(|successor| successor.priority().is_none()) {
+                let recipients: Vec<Jid> = audience.into_iter().collect();
+                cx.send_presence_to_nodes(&Stanza::presence(PresenceType::Unavailable).from(session), &recipients);
+            }
+        }
+    }
+
+    pub(super) fn prune(&self, cx: &Context) {
+        let mut pruned_at = self.pruned_at.lock();
+        if pruned_at.get_or_insert_with(Instant::now).elapsed() >= PRUNE_INTERVAL {
+            *pruned_at = None;
+            self.shown.lock().retain(|session, _| cx.is_bound(session));
+        }
+    }
+}
+
+/// Returns the accounts that receive the session's presence broadcasts.
+pub(crate) fn audience(cx: &Context, session: &Session) -> HashSet<Jid> {
+    let mut accounts = HashSet::from([session.account.jid.clone()]);
+    if !session.is_invisible() {
+        accounts.extend(cx.watchers(&session.account));
+    }
+    accounts
+}
+
+/// Schedules the current presence of `session` to be sent to the local sessions of `accounts`.
+pub(crate) fn recheck_locally(cx: &Context, session: &Jid, accounts: &HashSet<Jid>) {
+    for viewer in accounts.iter().flat_map(|account| cx.local_sessions(account)) {
+        cx.resync().gaps.add(&viewer.jid, presence_gaps(session));
+    }
+}
+
+pub(crate) fn presence_gaps(session: &Jid) -> [Gap; 2] {
+    [Gap::Departure(session.to_string()), Gap::Presence(session.to_string())]
+}
