@@ -50,8 +50,9 @@ pub trait ClusterHandler: Send + Sync + 'static {
     fn on_state_changed(&self, membership: &Arc<Membership>, machine: &StateMachine, changes: &[Change]);
 
     /// Called after [`ClusterHandler::on_state_changed`] has reported the loss of a member. `undelivered` holds the
-    /// stream messages that the member is not known to have handled. Blocks Raft, so it must return promptly.
-    fn on_node_lost(&self, node: NodeId, undelivered: Vec<Bytes>);
+    /// stream messages that the member is not known to have handled, and `silence` is the time since it was last heard
+    /// from. Blocks Raft, so it must return promptly.
+    fn on_node_lost(&self, node: NodeId, undelivered: Vec<Bytes>, silence: std::time::Duration);
 
     /// Called after this node has left, with the messages it failed to deliver under an earlier node ID. The recipient
     /// is presumed to be alive.

@@ -334,9 +334,12 @@ impl Driver {
                 }
             }
             for node in gone {
+                let silence = links
+                    .last_heard(node)
+                    .map_or(std::time::Duration::MAX, |at| at.elapsed());
                 let messages = links.remove_peer(node);
                 if membership.is_some() {
-                    handler.on_node_lost(node, messages);
+                    handler.on_node_lost(node, messages, silence);
                 }
             }
         })

@@ -1,15 +1,17 @@
 //! A cluster of [`Harness`]es that share a database and communicate over a `FakeNetwork`.
 //!
 //! Tests can cut links and kill nodes. Frames stay in per-link FIFO queues until [`ClusterHarness::settle`] delivers
-//! them, which gives the test control over the order of events.
+//! them, which gives the test control over the order of events. Binding a client also delivers them, so that its
+//! account has a sequencer.
 
 pub mod across_nodes;
 mod fake_network;
 mod resumption;
 
-use std::{collections::HashMap, path::Path, sync::Arc};
+use std::{collections::HashMap, path::Path, sync::Arc, time::Duration};
 
-use fake_network::{Endpoint, FakeNetwork};
+use fake_network::Endpoint;
+pub(crate) use fake_network::FakeNetwork;
 use router::{Router, SessionEntry};
 use sqlx::{Connection as _, Executor as _, SqliteConnection};
 use tempfile::TempDir;
@@ -38,6 +40,7 @@ impl ClusterHarness {
         for node in 1..=count {
             cluster.join(node).await;
         }
+        cluster.deliver_frames().await;
         cluster
     }
 
@@ -52,7 +55,9 @@ impl ClusterHarness {
         let mut room_features = Vec::new();
         for node in 1..=count {
             let feature = Arc::new(RoomFeature::default());
-            harnesses.push(start_harness(dir.path(), node, &feature).await);
+            let mut harness = start_harness(dir.path(), node, &feature).await;
+            harness.network = Some(network.clone());
+            harnesses.push(harness);
             room_features.push(feature);
         }
         Self {
@@ -161,7 +166,7 @@ impl ClusterHarness {
         };
         for (other, router) in others {
             let undelivered = undelivered_by_sender.remove(&other).unwrap_or_default();
-            router.on_node_gone(node, undelivered.into()).await;
+            router.on_node_gone(node, undelivered.into(), Duration::ZERO).await;
         }
     }
 
@@ -247,9 +252,7 @@ impl ClusterHarness {
 
     /// Delivers the queued frames without waiting for the work they trigger.
     pub(crate) async fn deliver_frames(&self) {
-        while let Some((from, to, router, frame)) = self.network.pop_frame() {
-            self.network.while_member(to, router.on_message(from, frame)).await;
-        }
+        self.network.deliver_frames().await;
     }
 
     /// Delivers frames, including any they trigger, until all nodes are idle and all messages are stored.

@@ -359,6 +359,7 @@ impl AbsentMembers {
             ack_guard: None,
             is_quota_charged: false,
             needs_sent_event: false,
+            turn: None,
         };
         feature.store_message(&router.context(), Some(account), message).await?;
         Ok(())

@@ -71,7 +71,11 @@ impl AccessControl {
         let prefetch_archive_bounds = session.client.is_bind2
             && self.session_table.is_only_session(session)
             && matches!(
-                timeout(MESSAGE_FLUSH_TIMEOUT, self.forwarder.flush_all_message_logs()).await,
+                timeout(
+                    MESSAGE_FLUSH_TIMEOUT,
+                    self.forwarder.flush_archive(account.id.into(), None)
+                )
+                .await,
                 Ok(Ok(()))
             );
 

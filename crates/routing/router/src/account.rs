@@ -88,6 +88,8 @@ pub struct Account {
     in_flight: Arc<InFlight>,
     /// The log ID of the latest offline message that this node stored, or 0 if there is none.
     last_offline_id: AtomicI64,
+    /// Whether this node has queued offline messages since it last let a peer become the account's sequencer.
+    has_new_backlog: AtomicBool,
     /// Whether the log may contain offline messages.
     has_offline_messages: AtomicBool,
     /// Incremented whenever any node may have added an offline message to the log.
@@ -137,6 +139,7 @@ impl Account {
             invalidations_at_load: AtomicU64::new(0),
             in_flight: Arc::default(),
             last_offline_id: AtomicI64::new(0),
+            has_new_backlog: AtomicBool::new(false),
             has_offline_messages: AtomicBool::new(true),
             offline_generation: AtomicU32::new(0),
             replay_scheduled: AtomicBool::new(false),
@@ -525,7 +528,13 @@ impl Account {
     /// Records that message `id` is in the offline queue: it is stored, but no session has it.
     pub fn mark_queued_offline(&self, id: LogId) {
         self.last_offline_id.fetch_max(id.raw(), Ordering::AcqRel);
+        self.has_new_backlog.store(true, Ordering::Release);
         self.set_has_offline_messages(true);
+    }
+
+    /// Returns whether [`Self::mark_queued_offline`] was called since the last call to this method.
+    pub(crate) fn take_new_backlog(&self) -> bool {
+        self.has_new_backlog.swap(false, Ordering::AcqRel)
     }
 
     /// Returns whether there may be stored messages beyond those counted by [`Self::in_flight_usage`].

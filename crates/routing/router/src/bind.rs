@@ -197,6 +197,8 @@ impl<'a> Binding<'a> {
             Err(InsertError::Conflict(other)) => return Err(BindFailure::Conflict(BlockingSession::Local(other))),
         }
 
+        router.sequencer.add_session(router, session);
+
         // Validate the login after the insertion, so that any later revocation finds the session and closes it.
         let data = router.access.start_session(session).await.map_err(|rejection| {
             router.directory().remove(session);
@@ -241,7 +243,7 @@ impl Drop for Binding<'_> {
         let router = self.router.clone();
         let session = self.session.clone();
         router.directory().remove(&session);
-        session.set_ended();
+        session.set_ended(&router);
         let is_published = self.is_reserved && !router.cluster_state().is_standalone();
         let peers = router.cluster_state().peers();
         let withdrawal = is_published.then(|| peers.withdraw(session.jid.clone(), session.generation));

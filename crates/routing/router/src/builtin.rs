@@ -6,7 +6,11 @@ use std::sync::Arc;
 use protocol::{Condition, IqType, Kind, PresenceType, Stanza, StanzaError, ns};
 use storage::{LogDirection, events::EventType};
 
-use crate::{Account, Router, RoutingState, Session, Side, Step, Verdict};
+use crate::{
+    Account, Router, RoutingState, Session, Side, Step, Verdict,
+    message_store::Commit,
+    sequencer::{Role, SentOptions},
+};
 
 pub use crate::{
     multicast::expand_multicast,
@@ -121,7 +125,7 @@ fn record_recipient(flow: &RoutingState<'_>) {
 
 /// Archives a message for its sender and sends carbons to the sender's other clients. Messages to the sender's own
 /// account are skipped, because they are archived and copied on receipt.
-fn record_sent_message(router: &Arc<Router>, flow: &RoutingState<'_>) -> Result<(), StanzaError> {
+fn record_sent_message(router: &Arc<Router>, flow: &mut RoutingState<'_>) -> Result<(), StanzaError> {
     let (Kind::Message(_), Some(sender), Some(to)) = (flow.stanza.kind, flow.sender_session, &flow.stanza.to) else {
         return Ok(());
     };
@@ -137,6 +141,36 @@ fn record_sent_message(router: &Arc<Router>, flow: &RoutingState<'_>) -> Result<
     let needs_event = router.storage().events().has_subscribers(EventType::MessageSent)
         && !router.hosts().contains(to.domain())
         && !router.trust_policy.is_relay(to);
+    let options = SentOptions {
+        is_archived,
+        needs_sent_event: needs_event,
+    };
+    router.carbons.expect_errors(sender, &flow.stanza);
+
+    let sequencer = &router.sequencer;
+    if !sequencer.must_sequence(account, &flow.stanza, is_archived) {
+        return store_sent(router, flow, account, options);
+    }
+    let Some(_turn) = sequencer.try_turn(router, flow, account, Role::Sender(options)) else {
+        return sequencer.submit(router, flow, account, Role::Sender(options));
+    };
+    let stored = store_sent(router, flow, account, options);
+    flow.turn = None;
+    stored
+}
+
+/// The part of [`archive_and_copy`] that runs on the sequencer of the sender's account.
+pub(crate) fn store_sent(
+    router: &Arc<Router>,
+    flow: &RoutingState<'_>,
+    account: &Account,
+    options: SentOptions,
+) -> Result<(), StanzaError> {
+    let SentOptions {
+        is_archived,
+        needs_sent_event: needs_event,
+    } = options;
+    let to = flow.stanza.to.as_ref().unwrap_or(&account.jid);
     let id = (is_archived || needs_event).then(|| router.storage().log().next_id());
     let event = match id {
         Some(id) if needs_event => router.message_events.sent_event(&flow.stanza, id, None),
@@ -148,13 +182,13 @@ fn record_sent_message(router: &Arc<Router>, flow: &RoutingState<'_>) -> Result<
     if let Some(row) = row {
         router
             .message_log
-            .append_sent(router, account, to, &flow.stanza, (row, event), flow.ack_guard())?;
+            .append_sent(router, account, to, &flow.stanza, row, Commit::new(flow, event))?;
         flow.keep_commit_on_bounce();
         router.tracer.trace_flow(flow, Step::ArchivedForSender);
         router.message_log.throttle_sender(flow);
     } else {
         router.message_events.publish_unstored(flow, event)?;
     }
-    router.carbons.copy_sent(router, sender, &flow.stanza, row);
+    router.carbons.copy_sent(router, account, &flow.stanza, row);
     Ok(())
 }

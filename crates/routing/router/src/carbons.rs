@@ -82,7 +82,10 @@ impl CarbonRecipients {
         is_excluded: impl Fn(&Jid, Option<i8>) -> bool,
     ) -> Self {
         let local = sessions.iter().filter(|session| session.has_carbons());
-        let remote = entries.iter().filter(|entry| entry.has_carbons);
+        // A moving session can briefly be in both tables. Its local inbox forwards to the new node.
+        let remote = entries
+            .iter()
+            .filter(|entry| entry.has_carbons && sessions.iter().all(|session| session.jid != entry.jid));
         let mut recipients = Self {
             local: local
                 .filter(|session| !is_excluded(&session.jid, session.priority()))
@@ -157,10 +160,21 @@ impl Carbons {
     }
 
     /// Copies an outgoing message to the sender's other clients. `row` is the message's row in the sender's archive.
-    pub(crate) fn copy_sent(&self, router: &Arc<Router>, session: &Session, message: &Stanza, row: Option<LogId>) {
+    pub(crate) fn copy_sent(&self, router: &Arc<Router>, account: &Account, message: &Stanza, row: Option<LogId>) {
+        if should_carbon_copy(message, Carbon::Sent) {
+            self.copy_to_devices(router, account, Carbon::Sent, message, row, |jid, _| {
+                message.from.as_ref() == Some(jid)
+            });
+        }
+    }
+
+    /// Remembers an outgoing message that other clients get a carbon of, so that they also get any error for it.
+    pub(crate) fn expect_errors(&self, session: &Session, message: &Stanza) {
+        let sessions = self.directory.sessions(session.jid.bare_str());
+        let entries = self.session_table.remote_entries(&session.jid);
         if let Some(to) = &message.to
+            && !CarbonRecipients::select(&sessions, &entries, |jid, _| *jid == session.jid).is_empty()
             && should_carbon_copy(message, Carbon::Sent)
-            && self.copy_to_others(router, session, Carbon::Sent, message, row)
         {
             session.copied_messages.lock().add(to, message.id.as_deref());
         }
@@ -169,7 +183,9 @@ impl Carbons {
     /// Copies an error to the account's other clients if they received a carbon of the message that caused it.
     pub(crate) fn copy_error(&self, router: &Arc<Router>, session: &Session, error: &Stanza) {
         if should_copy_received(error, Some(session)) {
-            self.copy_to_others(router, session, Carbon::Received, error, None);
+            self.copy_to_devices(router, &session.account, Carbon::Received, error, None, |jid, _| {
+                *jid == session.jid
+            });
         }
     }
 
@@ -188,7 +204,7 @@ impl Carbons {
         }
         // Exclude clients that have become available in the meantime, because they received the original.
         let _lock = account.delivery_lock().await;
-        let sender = flow.sender_session.map(|sender| &sender.jid);
+        let sender = flow.stanza.from.as_ref();
         let carbons = self.copy_to_devices(router, account, Carbon::Received, &flow.stanza, row, |jid, priority| {
             sender == Some(jid) || priority.is_some_and(|priority| priority >= 0)
         });
@@ -197,21 +213,6 @@ impl Carbons {
             .iter()
             .for_each(|session| flow.record_reached(&session.jid));
         carbons.remote.iter().for_each(|entry| flow.record_reached(&entry.jid));
-    }
-
-    /// Sends carbons to the account's other clients, and returns whether there were any recipients.
-    fn copy_to_others(
-        &self,
-        router: &Arc<Router>,
-        session: &Session,
-        direction: Carbon,
-        message: &Stanza,
-        row: Option<LogId>,
-    ) -> bool {
-        let carbons = self.copy_to_devices(router, &session.account, direction, message, row, |jid, _| {
-            *jid == session.jid
-        });
-        !carbons.is_empty()
     }
 
     /// Sends carbons to the account's clients, except those matching the predicate, using one frame per peer. Returns
@@ -230,6 +231,14 @@ impl Carbons {
         let sessions = self.directory.sessions(account.jid.as_str());
         let entries = cluster_state.remote_sessions.sessions(account.jid.as_str());
         let recipients = CarbonRecipients::select(&sessions, &entries, is_excluded);
+        if let Some(row) = row {
+            recipients
+                .local
+                .iter()
+                .for_each(|session| session.position.receive(row));
+            let reached: Vec<_> = recipients.remote.iter().map(|entry| entry.node).collect();
+            self.forwarder.announce_position(&account.jid, row, &reached);
+        }
         if recipients.is_empty() {
             return recipients;
         }
@@ -243,10 +252,13 @@ impl Carbons {
             if direction == Carbon::Received {
                 session.record_archive_reads(row);
             }
-            let delivery = self
-                .tracer
-                .with_trace(session, Delivery::new(copy.clone().to(session.jid.clone())), trace);
-            if let Err(rejected) = router.enqueue_with_hooks(session, delivery, |delivery| session.inbox.push(delivery))
+            let delivery = self.tracer.with_trace(
+                session,
+                Delivery::carbon(copy.clone().to(session.jid.clone()), row),
+                trace,
+            );
+            if let Err(rejected) =
+                router.enqueue_with_hooks(session, delivery, |delivery| session.inbox.push_remote(delivery))
             {
                 // The session may have just moved to another node.
                 self.forwarder
@@ -257,7 +269,14 @@ impl Carbons {
         let stanza = frame::encode_stanza(&copy);
         for entries in recipients.remote.chunk_by(|one, other| one.node == other.node) {
             let to = targets(entries);
-            let pause = cluster_state.send(entries[0].node, &Frame::Carbons { to, stanza: &stanza });
+            let pause = cluster_state.send(
+                entries[0].node,
+                &Frame::Carbons {
+                    to,
+                    position: row,
+                    stanza: &stanza,
+                },
+            );
             self.forwarder.throttle_author(message, pause);
         }
         recipients

@@ -197,9 +197,14 @@ impl Context {
             .into_iter()
             .chain(router.message_events.offline_event(stanza, id))
             .collect();
+        let commit = crate::message_store::Commit {
+            events,
+            ack_guard: message.ack_guard,
+            turn: message.turn,
+        };
         router
             .message_log
-            .append(router, account, id, stanza, is_archived, (events, message.ack_guard))?;
+            .append(router, account, id, stanza, is_archived, commit)?;
         if is_archived {
             self.tracer().trace(stanza, crate::Step::Archived);
         }
@@ -224,13 +229,18 @@ impl Context {
         self.router.replayer.lock_messages(&self.router, session, cursor).await
     }
 
-    /// Waits until every message sent or received so far is committed to the log. See
-    /// [`Forwarder::flush_all_message_logs`](crate::Forwarder::flush_all_message_logs).
+    /// Waits until every message that any node has added to an archive is committed. If `reader` owns the archive, its
+    /// sessions on this node receive all later messages live.
     ///
     /// # Errors
     /// Fails if the database or a peer does not respond.
-    pub async fn flush_all_message_logs(&self) -> Result<(), StorageError> {
-        self.router.forwarder.flush_all_message_logs().await
+    pub async fn flush_archive(&self, owner: storage::LogOwner, reader: Option<&Jid>) -> Result<(), StorageError> {
+        let forwarder = &self.router.forwarder;
+        let (storage::LogOwner::Account(_), Some(account)) = (owner, reader) else {
+            return forwarder.flush_archive(owner, None).await;
+        };
+        forwarder.flush_own_writes(account).await;
+        forwarder.flush_archive(owner, reader).await
     }
 
     /// Releases rows that were locked for a session but not delivered to it.

@@ -6,7 +6,7 @@ use storage::{Host, Storage};
 
 use crate::{
     Accounts, ClusterState, Forwarder, Hosts, Resync, Services, SessionDirectory, SessionTable, Settings,
-    SharedGroupState, Tracer, TrustPolicy,
+    SharedGroupState, Tracer, TrustPolicy, sequencer::Sequencer,
 };
 
 /// The router's base components, bundled for assembly. Constructors clone the ones they depend on, and
@@ -34,6 +34,7 @@ pub struct Core {
     pub forwarder: Arc<Forwarder>,
     /// Records delivery traces.
     pub tracer: Arc<Tracer>,
+    pub(crate) sequencer: Arc<Sequencer>,
     pub(crate) sharing: Arc<SharedGroupState>,
     pub(crate) settings: Settings,
 }
@@ -63,7 +64,14 @@ impl Core {
             &session_table,
             settings.trust.clone(),
         ));
-        let forwarder = Arc::new(Forwarder::new(&storage, &accounts, &directory, &cluster_state));
+        let sequencer = Arc::new(Sequencer::new());
+        let forwarder = Arc::new(Forwarder::new(
+            &storage,
+            &accounts,
+            &directory,
+            &cluster_state,
+            &sequencer,
+        ));
         let tracer = Arc::new(Tracer::new(
             &storage,
             &hosts,
@@ -86,6 +94,7 @@ impl Core {
             trust_policy,
             forwarder,
             tracer,
+            sequencer,
             sharing,
             settings,
         }

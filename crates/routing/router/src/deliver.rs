@@ -17,7 +17,10 @@ use storage::Storage;
 use crate::{
     Account, Accounts, Admission, ClusterState, Core, Features, FilterResult, Forwarder, MessageEvents, MessageLog,
     PipelinePoint, Replayer, Router, RoutingState, SessionDirectory, SessionTable, Step, Tracer, UndeliveredMessage,
-    carbons::Carbons, expects_response, message_rules::should_store,
+    carbons::Carbons,
+    expects_response,
+    message_rules::should_store,
+    sequencer::{ReceivedOptions, Role},
 };
 use deduplication::DuplicateTracker;
 use live::DeliveryOutcome;
@@ -122,7 +125,45 @@ impl MessageDelivery {
             return Ok(());
         }
 
-        flow.fingerprint = self.duplicates.fingerprint(flow, to);
+        let options = ReceivedOptions {
+            is_relayed: flow.sender_session.is_none() || flow.is_multicast_copy,
+            is_quota_charged: flow.is_quota_charged,
+            needs_sent_event: self.message_events.needs_sent_event(flow),
+            hops: flow.hops,
+        };
+        let role = Role::Recipient(options);
+        let sequencer = &router.sequencer;
+        let _turn = match &account {
+            Some(account) if sequencer.must_sequence(account, &flow.stanza, should_store(&flow.stanza)) => {
+                match sequencer.try_turn(router, flow, account, role) {
+                    // A released message is deleted from quarantine next, so it must be durable.
+                    None if flow.held_id.is_some() => {
+                        return Box::pin(sequencer.submit_and_wait(router, flow, account, role)).await;
+                    }
+                    None => return sequencer.submit(router, flow, account, role),
+                    turn => turn,
+                }
+            }
+            _ => None,
+        };
+        self.deliver_in_order(router, flow, account.clone(), to, options).await
+    }
+
+    /// The part of delivery that runs on the sequencer of the recipient's account.
+    pub(crate) async fn deliver_in_order(
+        &self,
+        router: &Arc<Router>,
+        flow: &mut RoutingState<'_>,
+        account: Option<Arc<Account>>,
+        to: &Jid,
+        options: ReceivedOptions,
+    ) -> Result<(), StanzaError> {
+        flow.is_quota_charged = options.is_quota_charged;
+        flow.needs_sent_event = options.needs_sent_event;
+        flow.hops = options.hops;
+        if options.is_relayed {
+            flow.fingerprint = self.duplicates.fingerprint(flow, to);
+        }
         if let Some(account) = &account
             && self.deliver_duplicate(router, flow, account, to)
         {
@@ -137,7 +178,6 @@ impl MessageDelivery {
             return Ok(());
         }
 
-        flow.needs_sent_event = self.message_events.needs_sent_event(flow);
         let outcome = self.deliver_to_sessions(router, flow, account.as_ref(), to)?;
         match (outcome, account) {
             (DeliveryOutcome::Done, None) => Ok(()),
@@ -234,6 +274,7 @@ impl MessageDelivery {
             ack_guard: flow.ack_guard(),
             is_quota_charged: flow.is_quota_charged,
             needs_sent_event: flow.needs_sent_event,
+            turn: flow.turn.clone(),
         };
         let stored = feature
             .store_message(&router.context(), account.as_ref(), message)

@@ -386,6 +386,13 @@ impl InFlight {
         self.state.lock().rows.get(&row).is_some_and(|entry| entry.is_orphaned)
     }
 
+    /// Returns whether this session holds the row or a copy of it.
+    pub(crate) fn is_held_by(&self, row: LogId, session: u64) -> bool {
+        let state = self.state.lock();
+        let mut copies = state.copies.get(&session).into_iter().flatten();
+        state.rows.get(&row).is_some_and(|entry| entry.local.contains(&session)) || copies.any(|(copy, _)| *copy == row)
+    }
+
     /// Returns whether a local session holds the row.
     pub(crate) fn is_held_locally(&self, row: LogId) -> bool {
         self.state

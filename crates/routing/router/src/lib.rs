@@ -9,7 +9,8 @@
 //!
 //! - Construction: `core_components` (state built before the router), `extensions` (what other crates plug in)
 //! - Stanza pipeline: `route` (entry point), `stage` (ordered handlers), `builtin` (the router's own stages), `filter`
-//! - Ordering: `sender_queues` (per-sender order), `slow_stanzas` (background processing)
+//! - Ordering: `sequencer` (per-account order), `resend` (recognizing resends), `sender_queues` (per-sender order),
+//!   `slow_stanzas` (background processing)
 //! - Delivery: `deliver` (messages), `carbons`, `iq`, `presence`, `undeliverable` (retries and bounces)
 //! - Stored messages: `message_rules` (what to store), `message_store`, `replay` (delivery from storage),
 //!   `in_flight` (duplicate prevention), `pending_acks` (acks withheld until commit), `resend` (client resends)
@@ -80,6 +81,7 @@ mod route;
 mod routing_state;
 mod send_as;
 mod sender_queues;
+mod sequencer;
 mod service;
 mod session;
 mod session_directory;
@@ -162,6 +164,7 @@ pub use resync::{Gap, Gaps, OwedPresence, Resync, ResyncHandler, StaleSet};
 pub use routing_state::{Request, RoutingState, UndeliveredMessage};
 pub use send_as::SentStanza;
 pub use sender_queues::SenderQueues;
+pub use sequencer::Turn;
 pub use service::{DomainTaken, Registration, ResponsePermit, Service, Services};
 pub use session::{ClientInfo, ClientTls, JoinState, JoinedRoom, Session};
 pub use session_directory::{SessionDirectory, Sessions};
@@ -200,6 +203,7 @@ pub const LIMITS: &[&base::limits::Limit] = &[
     &sender_queues::HOOK_BACKLOG_LIMIT,
     &publish_policy::HOOK_QUEUE_LIMIT,
     &admission::INBOX_LIMIT,
+    &sequencer::SUBMISSION_LIMIT,
     &correspondents::CORRESPONDENT_LIMIT,
     &correspondents::WRITE_QUEUE_LIMIT,
     &trace::HOURLY_QUOTA_LIMIT,
@@ -226,6 +230,7 @@ pub struct Router {
     session_table: Arc<SessionTable>,
     trust_policy: Arc<TrustPolicy>,
     forwarder: Arc<Forwarder>,
+    sequencer: Arc<sequencer::Sequencer>,
     tracer: Arc<Tracer>,
     message_events: Arc<MessageEvents>,
     access: Arc<AccessControl>,
@@ -310,6 +315,7 @@ impl Router {
             resync: core.resync,
             trust_policy: core.trust_policy,
             forwarder: core.forwarder,
+            sequencer: core.sequencer,
             tracer: core.tracer,
             sharing: core.sharing,
             settings: core.settings,

@@ -135,8 +135,11 @@ impl MessageEvents {
     /// Fails if the message log cannot queue the event.
     pub(crate) fn publish_unstored(&self, flow: &RoutingState<'_>, event: Option<NewEvent>) -> Result<(), StanzaError> {
         let Some(event) = event else { return Ok(()) };
-        let on_commit = message_store::settle_on_commit(flow.ack_guard());
-        let queued = self.storage.log().publish_with_callback(event, on_commit);
+        let log = self.storage.log();
+        let queued = match &flow.turn {
+            Some(turn) => turn.publish(log, event, flow.ack_guard()),
+            None => log.publish_with_callback(event, message_store::settle_on_commit(flow.ack_guard())),
+        };
         queued.map_err(|error| message_store::queue_error(&error))?;
         flow.keep_commit_on_bounce();
         Ok(())

@@ -12,7 +12,7 @@ use storage::{LogDirection, LogId, NewEvent, ServerClock, Storage, StorageError,
 
 use crate::{
     Account, AckGuard, ClusterState, Core, Delivery, Features, FilterResult, Router, RoutingState, Session,
-    TrustPolicy, database_stanza_error, delay::add_delay, message_rules::should_store,
+    TrustPolicy, Turn, database_stanza_error, delay::add_delay, message_rules::should_store,
 };
 
 /// Writes messages to the log, which holds both offline messages and archives.
@@ -21,6 +21,34 @@ pub struct MessageLog {
     cluster_state: Arc<ClusterState>,
     trust_policy: Arc<TrustPolicy>,
     features: Arc<Features>,
+}
+
+/// What accompanies a row to its commit.
+#[derive(Default)]
+pub(crate) struct Commit {
+    pub(crate) events: Vec<NewEvent>,
+    /// Settled after the commit, which lets the server acknowledge the stanza to its sender.
+    pub(crate) ack_guard: Option<AckGuard>,
+    /// `None` for a row that has no place in the account's order because it is never archived.
+    pub(crate) turn: Option<Turn>,
+}
+
+impl Commit {
+    pub(crate) fn new(flow: &RoutingState<'_>, event: Option<NewEvent>) -> Self {
+        Self {
+            events: Vec::from_iter(event),
+            ack_guard: flow.ack_guard(),
+            turn: flow.turn.clone(),
+        }
+    }
+
+    fn queue(self, router: &Arc<Router>, account: &Account, row: StoredMessage) -> Result<(), StanzaError> {
+        let Some(turn) = self.turn else {
+            return router.message_log.queue(row, self.events, self.ack_guard);
+        };
+        turn.append(router, account, row, self.events, self.ack_guard)
+            .map_err(|error| queue_error(&error))
+    }
 }
 
 impl MessageLog {
@@ -33,9 +61,7 @@ impl MessageLog {
         }
     }
 
-    /// Appends a message to the recipient's log as row `id`, committing `events` with it. After the commit, `ack_guard`
-    /// is settled, which lets the server acknowledge the stanza to its sender. `is_archived` is the result of
-    /// [`Self::is_archived`].
+    /// Appends a message to the recipient's log as row `id`. `is_archived` is the result of [`Self::is_archived`].
     ///
     /// # Errors
     /// Returns `resource-constraint` if the write queue is full. The stanza is still acknowledged, because the sender
@@ -47,7 +73,7 @@ impl MessageLog {
         id: LogId,
         stanza: &Stanza,
         is_archived: bool,
-        (events, ack_guard): (Vec<NewEvent>, Option<AckGuard>),
+        commit: Commit,
     ) -> Result<(), StanzaError> {
         let peer = stanza.from.as_ref().map_or("", AsRef::as_ref);
         let sender = is_archived.then(|| self.trust_policy.effective_sender(account, stanza));
@@ -59,14 +85,14 @@ impl MessageLog {
                 .map(|sender| self.trust_policy.origin(&sender.jid).to_owned()),
             ..StoredMessage::received(account.id, id, peer, stored_bytes(stanza))
         };
-        self.queue(row, events, ack_guard)?;
+        commit.queue(router, account, row)?;
         if is_archived {
             self.notify_archived(router, account, stanza, id, stranger.is_some());
         }
         Ok(())
     }
 
-    /// Appends a message to the sender's archive as row `id`. Settles `ack_guard` after the commit.
+    /// Appends a message to the sender's archive as row `id`.
     ///
     /// # Errors
     /// See `append`.
@@ -76,14 +102,14 @@ impl MessageLog {
         account: &Account,
         to: &Jid,
         stanza: &Stanza,
-        (id, event): (LogId, Option<NewEvent>),
-        ack_guard: Option<AckGuard>,
+        id: LogId,
+        commit: Commit,
     ) -> Result<(), StanzaError> {
         let row = StoredMessage {
             direction: LogDirection::Sent,
             ..StoredMessage::archived(account.id, id, to.as_str(), stored_bytes(stanza))
         };
-        self.queue(row, Vec::from_iter(event), ack_guard)?;
+        commit.queue(router, account, row)?;
         self.notify_archived(router, account, stanza, id, false);
         Ok(())
     }
@@ -152,7 +178,7 @@ impl MessageLog {
             .in_flight()
             .start_and_store(id, &[session.generation], SmallVec::new(), bytes, || {
                 // Not archived: a message that belongs in the archive would already have a row.
-                self.append(router, account, id, &delivery.stanza, false, (Vec::new(), None))
+                self.append(router, account, id, &delivery.stanza, false, Commit::default())
             });
         if stored.is_ok() {
             add_stanza_id(account, &mut delivery.stanza, id);

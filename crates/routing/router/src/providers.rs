@@ -4,7 +4,7 @@
 //! A *row* is a message stored in the message log, the database table that holds offline queues and archives. A
 //! *stranger* is a sender who is neither trusted nor a contact of the recipient.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use protocol::{Jid, PresenceType, Stanza, StanzaError};
@@ -63,6 +63,9 @@ pub trait MessageStore: Send + Sync {
         message: &Stanza,
         sender: Option<&Arc<Session>>,
     ) -> FilterResult;
+
+    /// Returns how long a sender should pause, so that a burst does not exhaust the account's quota.
+    fn backpressure_delay(&self, account: &Account) -> Duration;
 
     /// Replays the page of stored messages that follows row `after`, or the first page if `after` is `None`.
     async fn replay_messages(&self, cx: &Context, session: &Arc<Session>, after: Option<LogId>) -> ReplayOutcome;

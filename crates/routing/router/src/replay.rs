@@ -123,7 +123,7 @@ impl Replayer {
         priority: i8,
     ) {
         let _lock = session.account.delivery_lock().await;
-        if !session.skip_replay() {
+        if router.sequencer.defer_replay(&session.account.jid) || !session.skip_replay() {
             self.replay(router, session).await;
         }
         session.set_available(presence, priority);
@@ -163,6 +163,10 @@ impl Replayer {
         let Some(feature) = self.features.providers().message_store.as_deref() else {
             return session.inbox.set_remaining(RemainingMessages::Nothing);
         };
+        if session.position.has_gap() {
+            // The replay starts over once the gap is filled.
+            return session.inbox.set_remaining(RemainingMessages::Nothing);
+        }
         if after.is_none() && self.has_other_replay(session) {
             // Another client is already receiving the stored messages. Treat this session's replay as complete, so that
             // its new messages are no longer held back.
@@ -177,7 +181,11 @@ impl Replayer {
             .load(Ordering::Relaxed)
             .then(|| HoldGuard::new(session));
         session.account.set_has_offline_messages(false);
-        let outcome = feature.replay_messages(&router.context(), session, after).await;
+        let outcome = if router.sequencer.defer_replay(&session.account.jid) {
+            ReplayOutcome::AwaitingPeer
+        } else {
+            feature.replay_messages(&router.context(), session, after).await
+        };
         if outcome != ReplayOutcome::Complete || session.inbox.is_closed() {
             session.account.set_has_offline_messages(true);
         }
@@ -217,6 +225,15 @@ impl Replayer {
         for session in &sessions {
             self.replay(router, session).await;
         }
+    }
+
+    /// Replays the account's stored messages ahead of those that `holds` are keeping back.
+    pub(crate) async fn replay_before(&self, router: &Arc<Router>, account: &Account, mut holds: Vec<HoldGuard>) {
+        if self.storage.log().is_stalled() {
+            holds.clear();
+        }
+        let _lock = account.delivery_lock().await;
+        self.replay_to_any(router, account).await;
     }
 
     /// Holds back new messages for the account's other sessions on this node.

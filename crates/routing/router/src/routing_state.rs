@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use protocol::{Element, IqType, Jid, Kind, Stanza};
 
 use crate::{
-    Account, AckGuard, Context, DeliveryObserver, IqTarget, MessageIdentity, Router, Session,
+    Account, AckGuard, Context, DeliveryObserver, IqTarget, MessageIdentity, Router, Session, Turn,
     pending_acks::StanzaNumber,
 };
 
@@ -56,6 +56,8 @@ pub struct RoutingState<'a> {
     pub held_id: Option<storage::LogId>,
     /// Hash identifying a message that may arrive once per device. See `deliver::deduplication`.
     pub(crate) fingerprint: Option<u64>,
+    /// Set while the message is being added to an account's order (see `sequencer`).
+    pub(crate) turn: Option<Turn>,
     /// Notified of the sessions that receive the message. A stage at
     /// [`PipelinePoint::Deliver`](crate::PipelinePoint::Deliver) may set it.
     pub observer: Option<Box<dyn DeliveryObserver>>,
@@ -95,6 +97,7 @@ impl<'a> RoutingState<'a> {
             held_id: None,
             trace: None,
             fingerprint: None,
+            turn: None,
             observer: None,
             follow_ups: Vec::new(),
             locks: Vec::new(),
@@ -215,6 +218,8 @@ pub struct UndeliveredMessage {
     pub is_quota_charged: bool,
     /// Whether the `message.sent` event has yet to be emitted.
     pub needs_sent_event: bool,
+    /// The message's place in the account's order. Required if the message may be archived.
+    pub turn: Option<Turn>,
 }
 
 /// An IQ request for a feature.

@@ -22,12 +22,13 @@ use storage::{AccountAccess, LogId};
 use tokio::sync::Notify;
 
 use crate::{
-    Account, DeviceState, Inbox, PendingAcks, SessionEntry, SessionStats, StanzaCapture,
+    Account, DeviceState, Inbox, PendingAcks, Router, SessionEntry, SessionStats, StanzaCapture,
     archive_reads::ArchiveReads,
     carbons::CopiedMessages,
     peers::{Backlog, ClusterState, SessionSnapshot, frame},
     recent_recipients::RecentRecipients,
     resend::ResendState,
+    sequencer::ArchivePosition,
     slow_stanzas::SlowStanzas,
 };
 use presence::UNAVAILABLE;
@@ -50,6 +51,8 @@ pub struct Session {
     pub inbox: Inbox,
     /// Stored messages that must be delivered before any newer ones that peers forward.
     pub(crate) backlog: Backlog,
+    /// How far the session has followed the account's archive.
+    pub(crate) position: ArchivePosition,
     /// Stanzas from the client whose acks are withheld until their data is committed.
     pub pending_acks: PendingAcks,
     /// Tracks which messages the client may be resending.
@@ -177,6 +180,7 @@ impl Session {
             client,
             inbox,
             backlog: Backlog::default(),
+            position: ArchivePosition::new(cluster_state.storage.log().next_id()),
             pending_acks: PendingAcks::default(),
             resends: Mutex::default(),
             slow_stanzas: SlowStanzas::default(),
@@ -422,7 +426,8 @@ impl Session {
     }
 
     /// Marks the session as ended. Called once teardown or handover is complete.
-    pub(crate) fn set_ended(&self) {
+    pub(crate) fn set_ended(&self, router: &Arc<Router>) {
+        router.sequencer.remove_session(router, self);
         self.end.has_ended.store(true, Ordering::Release);
         self.end.ended.notify_waiters();
     }

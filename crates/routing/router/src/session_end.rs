@@ -94,7 +94,7 @@ impl Router {
         }
 
         // From here on, the client can bind the resource again and receive its messages from the log.
-        session.set_ended();
+        session.set_ended(self);
         if is_replay_due || !rows.is_empty() {
             self.replayer.trigger_replay(self, account).await;
         }
@@ -149,6 +149,6 @@ fn end_when_active(router: Arc<Router>, session: Arc<Session>, undelivered: VecD
             .presence
             .on_ended_while_fenced(&router.context(), &session);
         router.directory().remove(&session);
-        session.set_ended();
+        session.set_ended(&router);
     });
 }

@@ -10,7 +10,7 @@ use crate::login_cache::LoginCache;
 use crate::{Clock, ComplianceSettings, Log, RoomServiceConfig, StorageError, StrangerPolicy};
 
 /// Primary key of a host.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize, serde::Deserialize)]
 pub struct HostId(i64);
 
 impl HostId {

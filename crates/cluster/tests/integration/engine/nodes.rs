@@ -284,7 +284,7 @@ impl ClusterHandler for IdleHandler {
 
     fn on_state_changed(&self, _: &Arc<Membership>, _: &StateMachine, _: &[Change]) {}
 
-    fn on_node_lost(&self, _: NodeId, _: Vec<Bytes>) {}
+    fn on_node_lost(&self, _: NodeId, _: Vec<Bytes>, _: Duration) {}
 
     fn on_undelivered(&self, _: NodeId, _: Vec<Bytes>) {}
 

@@ -20,7 +20,7 @@ use tokio::sync::{Notify, watch};
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 #[derive(Default)]
-pub(super) struct FakeNetwork {
+pub(crate) struct FakeNetwork {
     pub(super) state: Mutex<State>,
     pub(super) frame_sent: Notify,
 }
@@ -113,6 +113,13 @@ fn decrement(remaining: &mut HashMap<u64, u32>, node: u64) -> bool {
 }
 
 impl FakeNetwork {
+    /// Delivers the queued frames without waiting for the work they trigger.
+    pub(crate) async fn deliver_frames(&self) {
+        while let Some((from, to, router, frame)) = self.pop_frame() {
+            self.while_member(to, Box::pin(router.on_message(from, frame))).await;
+        }
+    }
+
     /// Pops a frame from an uncut link, returning `(from, to, target router, frame)`.
     pub(super) fn pop_frame(&self) -> Option<(u64, u64, Arc<Router>, Bytes)> {
         let mut state = self.state.lock();

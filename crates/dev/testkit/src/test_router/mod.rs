@@ -22,7 +22,7 @@ use router::{Account, ClientInfo, ConflictPolicy, Feature, Router, Session};
 use storage::{Credentials, Options};
 use tempfile::TempDir;
 
-use crate::test_cluster::across_nodes::StoryCluster;
+use crate::test_cluster::{FakeNetwork, across_nodes::StoryCluster};
 pub use client::Client;
 pub(crate) use patterns::{element, matches_element};
 
@@ -39,6 +39,8 @@ pub struct Harness {
     pub authenticator: Authenticator,
     /// The cluster that hosts the clients under `across_nodes!`, or `None` in a single-node run.
     pub(crate) cluster: Option<Arc<StoryCluster>>,
+    /// The network of the `ClusterHarness` that this node belongs to.
+    pub(crate) network: Option<Arc<FakeNetwork>>,
     _dir: Option<TempDir>,
 }
 
@@ -136,6 +138,7 @@ impl Harness {
             settings: server.feature_settings,
             authenticator: server.authenticator,
             cluster: None,
+            network: None,
             _dir: dir,
         }
     }
@@ -147,6 +150,7 @@ impl Harness {
             settings: self.settings.clone(),
             authenticator: self.authenticator.clone(),
             cluster: Some(cluster),
+            network: None,
             _dir: None,
         }
     }
@@ -255,7 +259,11 @@ impl Harness {
     /// Binds a client, on a node of its own if the story runs across nodes.
     async fn connect(&self, mut account: Arc<Account>, full: &str) -> Client {
         let Some(cluster) = &self.cluster else {
-            return self.client_for_session(self.bind(&account, full).await);
+            let session = self.bind(&account, full).await;
+            if let Some(network) = &self.network {
+                network.deliver_frames().await;
+            }
+            return self.client_for_session(session);
         };
 
         let node = cluster.node_for(&jid(full)).await;

@@ -46,7 +46,11 @@ async fn prepare_catch_up(
     let account = &session.account;
     let ends = match cx.recent_archive_ends(session) {
         Some(ends) => ends,
-        None => archive_reader(settings, account.id.into(), &|_| None).ends(cx).await?,
+        None => {
+            archive_reader(settings, account.id.into(), &|_| None)
+                .ends(cx, Some(&account.jid))
+                .await?
+        }
     };
     if let Some(ArchiveEnds {
         last, last_delivered, ..

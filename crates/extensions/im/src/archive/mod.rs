@@ -110,7 +110,7 @@ impl Feature for Archives {
             ("prefs", true) => preferences::set(request, account).await,
             ("prefs", false) => preferences::get(request, account, settings.default).await,
             ("metadata", false) => match archive_reader(&settings, account.id.into(), &|_| None)
-                .ends(&request.cx)
+                .ends(&request.cx, Some(request.from()))
                 .await
             {
                 Ok(ends) => Ok(Some(Archive::metadata(&request.cx, ends))),

@@ -3,7 +3,7 @@
 //! The caller is responsible for authorization and for sending the results. Full-text search lives in `search`.
 //!
 //! Invariant: a page never skips a message that has already been delivered to anyone. A message can be delivered before
-//! it is committed, so each query first waits for pending writes (see `Context::flush_all_message_logs`).
+//! it is committed, so each query first waits for pending writes (see `Context::flush_archive`).
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -139,7 +139,7 @@ impl Archive<'_> {
     ) -> Result<ArchivePage, StanzaError> {
         let query = Query::parse(payload)?;
         let unavailable = |error| cx.unavailable("reading an archive", &error);
-        cx.flush_all_message_logs().await.map_err(unavailable)?;
+        cx.flush_archive(self.owner, Some(reader)).await.map_err(unavailable)?;
         let archives = cx.features().find::<Archives>().ok_or(Condition::ServiceUnavailable)?;
         let _permit = archives
             .reads
@@ -179,8 +179,12 @@ impl Archive<'_> {
     ///
     /// # Errors
     /// Fails if the database is unavailable.
-    pub(super) async fn ends(&self, cx: &Context) -> Result<Option<storage::ArchiveEnds>, StorageError> {
-        cx.flush_all_message_logs().await?;
+    pub(super) async fn ends(
+        &self,
+        cx: &Context,
+        reader: Option<&Jid>,
+    ) -> Result<Option<storage::ArchiveEnds>, StorageError> {
+        cx.flush_archive(self.owner, reader).await?;
         cx.storage().log().archive_ends(self.owner).await
     }
 

@@ -104,7 +104,7 @@ impl Retractions {
 
     async fn apply_all(&self, cx: &Context, owner: LogOwner, range: &ScanRange) -> Result<(), StorageError> {
         // Another node may still be writing the message that is being retracted.
-        cx.flush_all_message_logs().await?;
+        cx.flush_archive(owner, None).await?;
         let log = cx.storage().log();
         let mut filter = ArchiveFilter {
             after: Some(LogId::from_raw(range.first.raw() - 1)),

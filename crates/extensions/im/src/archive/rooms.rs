@@ -169,7 +169,7 @@ async fn run_query(
             Ok(page.fin)
         }
         ("query", false) => Ok(mam::query_form(settings.has_full_text)),
-        ("metadata", false) => match archive.ends(cx).await {
+        ("metadata", false) => match archive.ends(cx, None).await {
             Ok(ends) => Ok(Archive::metadata(cx, ends)),
             Err(error) => Err(cx.unavailable("reading an archive", &error)),
         },

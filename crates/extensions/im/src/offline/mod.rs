@@ -104,6 +104,14 @@ impl MessageStore for Offline {
         }
     }
 
+    fn backpressure_delay(&self, account: &Account) -> Duration {
+        let settings = &self.settings.load().offline;
+        match settings.policy {
+            OfflinePolicy::Always => Duration::ZERO,
+            _ => backpressure_delay(account, settings),
+        }
+    }
+
     async fn replay_messages(&self, cx: &Context, session: &Arc<Session>, after: Option<LogId>) -> ReplayOutcome {
         self.send_page(cx, session, after).await
     }

@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use protocol::{Condition, Jid, Kind, Stanza, StanzaError};
+use protocol::{Condition, Jid, Kind, StanzaError};
 use router::catch_panic;
 use tokio::time::Instant;
 

@@ -4,8 +4,7 @@
 //! is stored as a row in the recipient's message log. The later copies, or duplicates, reuse that row and its stanza ID
 //! (XEP-0313 §6.1.1).
 //!
-//! Node-local state suffices, because the copies arrive consecutively on one node: a local room sends them from a
-//! single node, and a remote server over a single stream.
+//! Node-local state suffices, because the copies arrive consecutively on the account's sequencer.
 
 use std::{
     collections::HashMap,
@@ -57,12 +56,14 @@ pub(super) struct Duplicate {
 impl DuplicateTracker {
     /// Returns a hash shared by all copies of a message, or `None` if the message cannot be one of several copies.
     ///
-    /// A message that comes directly from a local client is never a copy. Unless a room relayed it, a message also
-    /// needs an `id` attribute for its copies to be recognized.
+    /// Unless a room relayed it, a message needs an `id` attribute for its copies to be recognized.
     pub(super) fn fingerprint(&self, flow: &RoutingState<'_>, to: &Jid) -> Option<u64> {
         let message = &flow.stanza;
-        let is_relayed = (flow.sender_session.is_none() || flow.is_multicast_copy) && flow.hops == 0 && !to.is_bare();
-        if !is_relayed || !(message.id.is_some() || is_relayed_by_room(message)) || !should_store(message) {
+        if flow.hops > 0
+            || to.is_bare()
+            || !(message.id.is_some() || is_relayed_by_room(message))
+            || !should_store(message)
+        {
             return None;
         }
         let mut hasher = self.hasher.build_hasher();

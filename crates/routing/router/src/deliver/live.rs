@@ -15,8 +15,11 @@ use super::{
     recipients::{Recipients, Route},
 };
 use crate::{
-    Account, Delivery, FilterResult, Router, RoutingState, Session, SessionEntry, Step, carbons::CarbonRecipients,
-    message_rules::should_store, message_store, peers::Entries,
+    Account, Delivery, FilterResult, Router, RoutingState, Session, SessionEntry, Step, Turn,
+    carbons::CarbonRecipients,
+    message_rules::should_store,
+    message_store::{self, Commit},
+    peers::Entries,
 };
 
 /// Result of delivering a message to live sessions.
@@ -75,11 +78,13 @@ impl MessageDelivery {
             && self
                 .message_log
                 .is_archived(account, &flow.stanza, LogDirection::Received);
+        let expects_ack =
+            flow.seq.is_some() || flow.held_id.is_some() || flow.turn.as_ref().is_some_and(Turn::is_submitted);
         let id = MessageId {
             id: self.storage.log().next_id(),
             is_stored: is_archived
                 || can_store
-                    && (recipients.needs_storage(flow.seq.is_some() || flow.held_id.is_some())
+                    && (recipients.needs_storage(expects_ack)
                         || flow.fingerprint.is_some() && is_relayed_by_room(&flow.stanza)
                         || recipients.local.iter().any(is_congested)),
         };
@@ -92,7 +97,7 @@ impl MessageDelivery {
             let sessions = recipients.generations();
             let nodes = recipients.nodes();
             account.in_flight().start_and_store(row, &sessions, nodes, bytes, || {
-                let commit = (Vec::from_iter(event), flow.ack_guard());
+                let commit = Commit::new(flow, event);
                 self.message_log
                     .append(router, account, row, &flow.stanza, is_archived, commit)
             })?;
@@ -106,6 +111,10 @@ impl MessageDelivery {
         self.message_log.throttle_sender(flow);
 
         let accepted = self.send_to_recipients(router, flow, account, id, &recipients);
+        if is_archived && recipients.has_bystanders {
+            self.forwarder
+                .announce_position(&account.jid, id.id, &recipients.nodes());
+        }
         if accepted.by_recipient {
             return Ok(DeliveryOutcome::Done);
         }
@@ -205,7 +214,10 @@ impl MessageDelivery {
             let delivery = self
                 .admission
                 .mark_stranger(session, self.tracer.with_trace(session, id.delivery(stanza), trace));
-            let queued = router.enqueue_with_hooks(session, delivery, |delivery| session.inbox.push(delivery));
+            if let Some(row) = id.row() {
+                session.position.receive(row);
+            }
+            let queued = router.enqueue_with_hooks(session, delivery, |delivery| session.inbox.push_remote(delivery));
             queued.inspect(|()| flow.record_reached(&session.jid))
         };
 

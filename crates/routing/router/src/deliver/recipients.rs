@@ -22,6 +22,8 @@ pub(super) struct Recipients {
     pub(super) remote: Entries,
     /// Sessions that receive a carbon (XEP-0280).
     pub(super) carbons: CarbonRecipients,
+    /// Whether the account has sessions that receive neither.
+    pub(super) has_bystanders: bool,
 }
 
 /// The routing decision for a message.
@@ -54,6 +56,8 @@ impl MessageDelivery {
         let mut route = choose_route(&flow.stanza, to, &sessions, &entries);
         if let Route::Sessions(recipients) = &mut route {
             recipients.add_carbons(flow, to, &sessions, &entries);
+            let carbons = recipients.carbons.local.len() + recipients.carbons.remote.len();
+            recipients.has_bystanders = recipients.jids().count() + carbons < sessions.len() + entries.len();
         }
         route
     }
@@ -100,6 +104,7 @@ fn with_priority_at_least(sessions: &Sessions, entries: &Entries, min: i8) -> Re
     let is_high_enough = |priority: Option<i8>| priority.is_some_and(|priority| priority >= min);
     let mut recipients = Recipients {
         carbons: CarbonRecipients::default(),
+        has_bystanders: false,
         local: sessions
             .iter()
             .filter(|session| is_high_enough(session.priority()))
@@ -140,7 +145,7 @@ impl Recipients {
         {
             return;
         }
-        let sender = flow.sender_session.map(|sender| &sender.jid);
+        let sender = flow.stanza.from.as_ref();
         let carbons = CarbonRecipients::select(sessions, entries, |jid, _| {
             let is_local_recipient = self.local.iter().any(|session| session.jid == *jid);
             is_local_recipient || sender == Some(jid) || self.remote.iter().any(|entry| entry.jid == *jid)

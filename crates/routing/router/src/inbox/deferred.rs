@@ -33,6 +33,14 @@ impl InboxEntry {
         }
     }
 
+    /// Returns the message's place in the account's order, if it has one.
+    fn stanza_id(&self) -> Option<LogId> {
+        match self {
+            Self::Stanza(delivery) if delivery.is_sequenced_carbon => Some(delivery.sent_id),
+            _ => self.log_id(),
+        }
+    }
+
     /// Returns the stanza's size in bytes. Row references are negligible and count as 0.
     fn size(&self) -> usize {
         match self {
@@ -94,7 +102,7 @@ impl DeferredQueue {
 
     pub(super) fn push(&mut self, entry: InboxEntry) {
         let position = self.entries.last_key_value().map_or(0, |(last, _)| last + 1);
-        match entry.log_id() {
+        match entry.stanza_id() {
             Some(row) => _ = self.rows.insert((row, position)),
             None => self.unstored_positions.push_back(position),
         }
@@ -111,7 +119,7 @@ impl DeferredQueue {
             InboxEntry::Spilled(row) if !is_ready(*row) => return None,
             _ => {}
         }
-        match first.log_id() {
+        match first.stanza_id() {
             Some(row) => _ = self.rows.remove(&(row, position)),
             None => _ = self.unstored_positions.pop_front(),
         }

@@ -20,6 +20,8 @@ pub struct Delivery {
     pub sent_id: LogId,
     /// Whether `sent_id` is a plain reading of the system clock, rather than an ID from the log.
     pub(crate) has_system_time: bool,
+    /// Whether `sent_id` is the stanza ID of the message in this carbon.
+    pub(crate) is_sequenced_carbon: bool,
     /// Whether this is a stored message from a stranger (a sender who is not a contact) that arrived while the inbox
     /// was busy. Such messages are the first to be evicted from memory and reread from the log, and are skipped if
     /// their row is gone by then.
@@ -48,9 +50,21 @@ impl Delivery {
             log_id: None,
             sent_id,
             has_system_time: false,
+            is_sequenced_carbon: false,
             is_from_stranger: false,
             trace: None,
             bounced_seq: None,
+        }
+    }
+
+    /// Creates a delivery for a carbon that has no row of its own. `id` is the copied message's stanza ID.
+    pub(crate) fn carbon(stanza: Stanza, id: Option<LogId>) -> Self {
+        Self {
+            is_sequenced_carbon: id.is_some(),
+            ..match id {
+                Some(id) => Self::storable(stanza, id),
+                None => Self::new(stanza),
+            }
         }
     }
 

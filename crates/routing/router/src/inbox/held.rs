@@ -192,6 +192,27 @@ impl Inbox {
         Ok(())
     }
 
+    /// Merges missed messages into the held ones by ID. The caller must have a hold. Returns `false` if the session has ended.
+    pub(crate) fn merge_held(&self, missed: Vec<(LogId, InboxEntry)>) -> bool {
+        let mut state = self.state.lock();
+        if state.is_closed {
+            return false;
+        }
+        let mut held = DeferredQueue::default();
+        for entry in state.take_held() {
+            held.push(entry);
+        }
+        for (id, entry) in missed {
+            for entry in held.take_up_to(id).into_iter().chain([entry]) {
+                state.held.queue.push(entry);
+            }
+        }
+        for entry in held {
+            state.held.queue.push(entry);
+        }
+        true
+    }
+
     /// Returns whether the session has received every stored message older than those in its inbox. Always `false`
     /// during a hold, because a replay may still find more.
     pub(crate) fn is_replay_complete(&self) -> bool {

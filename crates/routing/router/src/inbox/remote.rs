@@ -21,7 +21,7 @@ impl Inbox {
         inbox
     }
 
-    /// Queues a stanza from a peer. Messages are deferred while older rows still have to be replayed.
+    /// Queues a stanza from a peer or from the account's sequencer. Messages are deferred while older rows still have to be replayed.
     pub(crate) fn push_remote(&self, delivery: Delivery) -> Result<(), EnqueueError> {
         let mut state = self.state.lock();
         if state.is_closed {
@@ -68,8 +68,11 @@ impl Inbox {
     pub fn replayed_up_to(&self, row: LogId) {
         let mut state = self.state.lock();
         let mut waiting = state.held.queue.take_up_to(row);
-        if let Some(deferred_remote) = &mut state.deferred_remote {
-            waiting.append(&mut deferred_remote.take_up_to(row));
+        let deferred = state.deferred_remote.as_mut().map(|deferred| deferred.take_up_to(row));
+        if let Some(mut deferred) = deferred.filter(|deferred| !deferred.is_empty()) {
+            // Whatever is still held arrived before the deferral began.
+            waiting.extend(std::mem::take(&mut state.held.queue));
+            waiting.append(&mut deferred);
         }
         if waiting.is_empty() {
             return;
@@ -109,6 +112,11 @@ impl Inbox {
         drop(state);
         wake(waker);
         Ok(())
+    }
+
+    /// Returns whether the session's old node has yet to forward everything.
+    pub(crate) fn is_receiving_transfer(&self) -> bool {
+        self.state.lock().deferred_direct.is_some()
     }
 
     /// Queues the stanzas deferred during a transfer. Called once the old node has forwarded everything.

@@ -46,7 +46,7 @@ pub struct ClusterState {
     resync_fences: AtomicUsize,
     /// Sessions on other nodes.
     pub(crate) remote_sessions: RemoteSessions,
-    pub(super) storage: Storage,
+    pub(crate) storage: Storage,
     /// Frames to send after the next message log commit. Bounded by the number of rows in flight, since each row
     /// appears once.
     after_commit: Mutex<Vec<DelayedFrame>>,
@@ -132,6 +132,17 @@ impl ClusterState {
 
     pub(crate) fn is_resyncing(&self) -> bool {
         self.resync_fences.load(Ordering::Acquire) > 0
+    }
+
+    /// Waits until no [`ResyncFence`] is left.
+    pub(crate) async fn wait_for_resync(&self) {
+        loop {
+            let on_replaced = self.on_replaced.notified();
+            if !self.is_resyncing() {
+                return;
+            }
+            on_replaced.await;
+        }
     }
 
     /// Waits until this node is active, even if the peers are replaced in the meantime.

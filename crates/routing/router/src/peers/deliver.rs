@@ -91,6 +91,9 @@ impl Inbound {
             }
         }
 
+        if let (Some(row), Some(account)) = (position.row, &account) {
+            self.forwarder.advance_positions(account.bare_str(), row);
+        }
         match (accepted_by, position.row, account) {
             // Only disconnected sessions accepted the message. They keep copies, so the row itself is released.
             (Some(session), Some(row), _) if !session.account.in_flight().is_held_locally(row) => {
@@ -120,6 +123,13 @@ impl Inbound {
         let in_flight = session.account.in_flight();
         if let Some(row) = position.row {
             self.storage.log().observe(row);
+            if session.position.is_filled(row) {
+                if in_flight.is_held_by(row, session.generation) {
+                    in_flight.receive_forwarded(row, session.generation, node);
+                }
+                return true;
+            }
+            session.position.receive(row);
             in_flight.receive_forwarded(row, session.generation, node);
         }
         let delivery = self.tracer.with_trace(session, delivery(stanza, position.row), trace);
@@ -137,7 +147,14 @@ impl Inbound {
 
     /// Delivers carbons of a sent message or an offline message. They have no row, and are dropped if their session is
     /// gone.
-    pub(super) fn deliver_carbons(&self, router: &Arc<Router>, node: u64, to: &[Target<'_>], carbon: &[u8]) {
+    pub(super) fn deliver_carbons(
+        &self,
+        router: &Arc<Router>,
+        node: u64,
+        to: &[Target<'_>],
+        position: Option<LogId>,
+        carbon: &[u8],
+    ) {
         let Some(carbon) = frame::decode_stanza(node, carbon) else {
             return;
         };
@@ -145,12 +162,19 @@ impl Inbound {
         for target in to {
             let Ok(jid) = target.jid.parse::<Jid>() else { continue };
             if let Some(session) = self.transfers.find_session(target.generation, &jid)
+                && !position.is_some_and(|id| session.position.is_filled(id))
                 && self.admission.admit(&session, &carbon).is_continue()
             {
                 session.record_archive_reads(row);
-                let delivery = Delivery::new(carbon.clone().to(jid));
+                if let Some(id) = position {
+                    session.position.receive(id);
+                }
+                let delivery = Delivery::carbon(carbon.clone().to(jid), position);
                 let _ = router.enqueue_with_hooks(&session, delivery, |delivery| session.inbox.push_remote(delivery));
             }
+        }
+        if let (Some(id), Some(account)) = (position, &carbon.from) {
+            self.forwarder.advance_positions(account.as_str(), id);
         }
     }
 

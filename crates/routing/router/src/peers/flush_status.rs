@@ -13,7 +13,7 @@ use crate::Forwarder;
 pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 /// Time that a node spends flushing before it responds. Shorter than [`REQUEST_TIMEOUT`], so that the response arrives
 /// in time.
-const FLUSH_TIMEOUT: Duration = Duration::from_millis(700);
+pub(super) const FLUSH_TIMEOUT: Duration = Duration::from_millis(700);
 
 /// A node's progress in committing the writes that were queued when it received the request. Variants are ordered from
 /// best to worst, so several nodes' statuses combine by taking the maximum.

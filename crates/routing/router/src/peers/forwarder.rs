@@ -12,6 +12,7 @@ use crate::{
     Accounts, ClusterState, Delivery, RoutingState, Session, SessionDirectory, SessionEntry,
     carbons::targets,
     peers::frame::{self, Frame},
+    sequencer::Sequencer,
 };
 
 /// Forwards stanzas to peers and tracks the stored messages in flight to them.
@@ -20,6 +21,7 @@ pub struct Forwarder {
     pub(super) accounts: Arc<Accounts>,
     pub(super) directory: Arc<SessionDirectory>,
     pub(super) cluster_state: Arc<ClusterState>,
+    pub(super) sequencer: Arc<Sequencer>,
     pub(super) log_completion: LogCompletion,
 }
 
@@ -29,12 +31,14 @@ impl Forwarder {
         accounts: &Arc<Accounts>,
         directory: &Arc<SessionDirectory>,
         cluster_state: &Arc<ClusterState>,
+        sequencer: &Arc<Sequencer>,
     ) -> Self {
         Self {
             storage: storage.clone(),
             accounts: accounts.clone(),
             directory: directory.clone(),
             cluster_state: cluster_state.clone(),
+            sequencer: sequencer.clone(),
             log_completion: LogCompletion::default(),
         }
     }
@@ -70,6 +74,26 @@ impl Forwarder {
             sender.throttle(*pause);
         }
         sent.is_ok()
+    }
+
+    /// Advances the position of the account's sessions to which the message `id` was not due. `reached` lists the peers
+    /// that were sent the message, and so advance their sessions themselves.
+    pub(crate) fn announce_position(&self, account: &Jid, id: LogId, reached: &[u64]) {
+        self.advance_positions(account.as_str(), id);
+        for node in self.cluster_state.nodes_with_sessions(account) {
+            if !reached.contains(&node) {
+                let account = account.as_str();
+                self.cluster_state.send(node, &Frame::Position { account, id });
+            }
+        }
+    }
+
+    /// Records that nothing up to the message `id` is still due to the account's local sessions.
+    pub(super) fn advance_positions(&self, account: &str, id: LogId) {
+        self.storage.log().observe(id);
+        for session in self.directory.sessions(account) {
+            session.position.skip_to(id);
+        }
     }
 
     /// Sends an unstored stanza to one session, following the session if it has just moved to another node.

@@ -8,6 +8,7 @@ pub(crate) use base::rpc::{decode, encode};
 use bytes::Bytes;
 use protocol::{Jid, Stanza};
 use serde::{Deserialize, Serialize, Serializer};
+use storage::{AccountId, LogId, LogOwner, Provenance};
 
 use super::{
     FlushStatus, SessionEntry,
@@ -15,7 +16,7 @@ use super::{
     profile::ProfileReply,
     transfer::{TransferReply, TransferredSession},
 };
-use crate::{ConflictPolicy, resend::StreamNotice, suspended_sessions::SuspendedSession};
+use crate::{ConflictPolicy, resend::StreamNotice, sequencer::SequencerMessage, suspended_sessions::SuspendedSession};
 
 /// Maximum number of times a stanza is rerouted after missing its session. After that, peers are no longer tried.
 pub(crate) const MAX_HOPS: u8 = 3;
@@ -45,6 +46,8 @@ pub(crate) enum Frame<'a> {
     Carbons {
         #[serde(borrow)]
         to: Vec<Target<'a>>,
+        /// The stanza ID of the copied message.
+        position: Option<LogId>,
         #[serde(serialize_with = "write")]
         stanza: &'a [u8],
     },
@@ -140,9 +143,22 @@ pub(crate) enum Frame<'a> {
     /// deleted.
     AccessChanged {
         account: &'a str,
-        id: storage::AccountId,
+        id: AccountId,
         access: Option<storage::AccountAccess>,
     },
+    /// The sender has joined the cluster, and needs to know which accounts the receiver sequences or is queued for.
+    Hello,
+    /// Concludes the response to [`Frame::Hello`]. `clock` exceeds every ID that the sender has assigned.
+    Welcome { clock: LogId },
+    /// A step in ordering an account's messages. `clock` exceeds every ID that the sender has assigned.
+    Sequencer {
+        #[serde(serialize_with = "super::entry::write", deserialize_with = "super::entry::read")]
+        account: Jid,
+        clock: LogId,
+        message: SequencerMessage,
+    },
+    /// The account has a new message that is not due to any session on the receiver.
+    Position { account: &'a str, id: LogId },
 }
 
 /// The reason a row was released.
@@ -173,6 +189,8 @@ base::rpc::requests! {
     "router.take-session": TakeSession => TransferReply;
     "router.take-sleeping": OfferHibernated => bool;
     "router.flush-log": FlushLog => FlushStatus;
+    "router.flush-archive": FlushArchive => bool;
+    "router.find-queued": FindQueued => Vec<bool>;
     "router.profile": FindProfile => Option<ProfileReply>;
     "router.longest-suspended": LongestSuspended => Option<SuspendedSession>;
 }
@@ -213,6 +231,22 @@ pub(crate) struct OfferHibernated(pub(crate) Box<TransferredSession>);
 #[derive(Serialize, Deserialize)]
 pub(crate) struct FlushLog {
     pub(crate) id: i64,
+}
+
+/// Like [`FlushLog`], but for one archive. The response is `false` if rows are still queued, or if the node does not route
+/// to `readers` yet.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct FlushArchive {
+    pub(crate) owner: LogOwner,
+    pub(crate) clock: LogId,
+    pub(crate) readers: Vec<SessionEntry>,
+}
+
+/// Queries which of an account's messages have a duplicate in the node's write queue.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct FindQueued {
+    pub(crate) account: AccountId,
+    pub(crate) messages: Vec<Provenance>,
 }
 
 /// Requests the cached profile of an account that has sessions on the node.

@@ -168,6 +168,12 @@ impl Replayer {
         let mut locks = Locks::new(account, &rows);
         let returning = self.drop_remote_locks(router, &mut locks, &rows, cursor).await?;
 
+        // The rows must not overtake carbons and delivered messages that the session has missed.
+        if !locks.rows.is_empty() && router.sequencer.may_have_gap(router, session) {
+            self.schedule_replay(router, account, RETRY_DELAY);
+            return Err(LockError::RetryLater(FlushStatus::Unknown));
+        }
+
         // Cut the page at the first row that is being given back or would overtake one in transit.
         let is_out_of_order = |row: &StoredMessage| {
             returning.contains(&row.id) || (locks.rows.contains(&row.id) && cursor.must_wait(row.id))

@@ -24,7 +24,7 @@ use super::{
 };
 use crate::{
     Account, ClusterState, ConflictPolicy, Core, DeviceHooks, Forwarder, Replayer, Resync, Router, Session,
-    SessionTable, in_flight::Origins, resend, resync::REVOKED_FLAG,
+    SessionTable, in_flight::Origins, resend, resync::REVOKED_FLAG, sequencer::GapRisk,
 };
 
 /// Maximum number of attempts to publish a session by displacing others with the same full JID.
@@ -67,13 +67,14 @@ impl Router {
     ///
     /// Each surviving node notifies its own users that the peer's sessions have ended. Unacknowledged messages go to
     /// other sessions or stay in the log. `undelivered` holds the frames that never reached the peer (see
-    /// [`Router::on_undelivered`]).
-    pub async fn on_node_gone(self: &Arc<Self>, node: u64, undelivered: Vec<Bytes>) {
+    /// [`Router::on_undelivered`]), and `silence` is the time since it was last heard from.
+    pub async fn on_node_gone(self: &Arc<Self>, node: u64, undelivered: Vec<Bytes>, silence: Duration) {
         // Stop trusting cached logins, because the peer may have changed a password without notifying the other nodes.
         self.storage().accounts().mark_login_cache_stale();
         self.resync.resend_last_items(&self.context());
         self.forwarder.retry_undelivered_acks(node, &undelivered);
         let lost = self.cluster_state().remote_sessions.take(|entry| entry.node == node);
+        self.sequencer.on_node_gone(self, node, GapRisk::after(silence));
         // Return service messages before announcing the loss, so that services can preserve their ordering.
         let (service_frames, undelivered) = undelivered
             .into_iter()
@@ -146,6 +147,7 @@ impl Router {
         // An active standalone node is up to date. Any other node may have been paused or cut off.
         let is_up_to_date = self.cluster_state().is_standalone() && self.is_active();
         let fence = (!is_up_to_date).then(|| self.cluster_state().fence_for_resync());
+        self.sequencer.reset(self, peers.clone(), !is_up_to_date);
         let epoch = self.cluster_state().replace(peers);
         let accounts_to_replay = self.forwarder.announce_released(released);
         self.transfers.on_transfer_targets_gone(self, &[], |_| true);
@@ -153,6 +155,9 @@ impl Router {
         self.broken_streams.on_joined();
         if let Some(_fence) = fence {
             self.membership.resync_after_rejoin(self, epoch).await;
+            // Rows that the previous incarnation left queued are fenced, and should be stored again before newer ones.
+            let _ = tokio::time::timeout(DATABASE_RETRY_DELAY, self.storage().log().flush_messages()).await;
+            self.sequencer.resubmit(self);
             for session in self.directory().all() {
                 resend::on_unfenced(&session);
             }
@@ -191,8 +196,9 @@ impl Router {
 
     /// Leaves the cluster, replacing the peers with `standalone`. All remote sessions are treated as lost.
     pub async fn leave(self: &Arc<Self>, standalone: Arc<dyn Peers>) {
-        self.cluster_state().replace(standalone);
+        self.cluster_state().replace(standalone.clone());
         let lost = self.cluster_state().remote_sessions.take(|_| true);
+        self.sequencer.reset(self, standalone, false);
         self.on_sessions_lost(lost, |_| true).await;
     }
 

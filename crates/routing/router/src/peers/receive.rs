@@ -70,7 +70,21 @@ impl Router {
                     self.inbound.deliver(self, node, &to, position, hops, &stanza).await;
                 }
             }
-            Frame::Carbons { to, stanza } => self.inbound.deliver_carbons(self, node, &to, stanza),
+            Frame::Carbons { to, position, stanza } => self.inbound.deliver_carbons(self, node, &to, position, stanza),
+            Frame::Position { account, id } => self.forwarder.advance_positions(account, id),
+            Frame::Hello => self.sequencer.on_hello(self, node),
+            Frame::Welcome { clock } => {
+                self.storage.log().observe(clock);
+                self.sequencer.on_welcome(self, node);
+            }
+            Frame::Sequencer {
+                account,
+                clock,
+                message,
+            } => {
+                self.storage.log().observe(clock);
+                self.sequencer.on_message(self, node, &account, message);
+            }
             Frame::Transferred {
                 to,
                 log_id,
@@ -267,7 +281,7 @@ impl Inbound {
                 Some(session) if !presence::is_from_room(&stanza) => {
                     self.notices
                         .run(&cx, &session.account.last_notice, Box::pin(route))
-                        .await
+                        .await;
                 }
                 _ => Box::pin(route).await,
             }
@@ -372,7 +386,7 @@ async fn route_presence(cx: Context, node: u64, viewers: Sessions, stanza: Stanz
     let is_contact = from.bare_str() == account.jid.as_str() || account.can_see_presence(from.bare_str());
     match stanza.kind {
         Kind::Presence(PresenceType::Available) if is_contact => {
-            cx.resync().presence.on_available(node, from, account.id)
+            cx.resync().presence.on_available(node, from, account.id);
         }
         Kind::Presence(PresenceType::Unavailable) => cx.resync().presence.on_unavailable(from, account.id),
         _ => return,

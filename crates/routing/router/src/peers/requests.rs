@@ -10,8 +10,8 @@ use tokio::time::Instant;
 use super::{
     PublishError, SessionEntry,
     frame::{
-        ConfirmResume, Displace, DisplaceReply, FindProfile, FlushLog, LongestSuspended, OfferHibernated, Policy,
-        RequestFlushNotice, RowsInFlight, TakeSession,
+        ConfirmResume, Displace, DisplaceReply, FindProfile, FindQueued, FlushArchive, FlushLog, LongestSuspended,
+        OfferHibernated, Policy, RequestFlushNotice, RowsInFlight, TakeSession,
     },
     membership::PUBLISH_RETRY_DELAY,
 };
@@ -60,6 +60,12 @@ pub(crate) fn register_rpc(router: &Arc<Router>) {
     handlers.register_weak(router, |router, _, FlushLog { id }| async move {
         router.storage().log().observe(LogId::from_raw(id));
         router.forwarder.flush_with_deadline().await
+    });
+    handlers.register_weak(router, |router, _, request: FlushArchive| async move {
+        router.forwarder.on_flush_archive(&request).await
+    });
+    handlers.register_weak(router, |router, _, request: FindQueued| async move {
+        request.answer(router.storage().log())
     });
     handlers.register_weak(router, |router, _, FindProfile { account, account_id }| async move {
         router.forwarder.local_profile(&account, account_id)

@@ -118,6 +118,7 @@ pub struct TransferredSession {
     pub(crate) has_recent_fault: bool,
     /// Whether stored messages remain to be replayed.
     pub(crate) is_replay_due: bool,
+    pub(crate) position: crate::sequencer::TransferredPosition,
     /// Encoded state needed to resume the stream.
     pub state: Vec<u8>,
     /// The rooms that the session has joined.

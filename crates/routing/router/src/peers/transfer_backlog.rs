@@ -95,7 +95,7 @@ impl SessionTransfers {
                 is_intact: is_intact && queued.is_empty(),
             };
             self.cluster_state.send(to, &frame);
-            session.set_ended();
+            session.set_ended(router);
         }
         drop(outgoing_transfers);
 

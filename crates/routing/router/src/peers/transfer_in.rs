@@ -137,6 +137,7 @@ impl SessionTransfers {
             recent_changes,
             has_recent_fault,
             is_replay_due,
+            position,
             state,
             rooms,
         } = transferred;
@@ -179,6 +180,7 @@ impl SessionTransfers {
         if self.directory.insert(&session, usize::MAX).is_err() {
             return Err(TransferError::Unknown);
         }
+        router.sequencer.add_transferred(router, &session, position);
         // Recheck the login. If access was revoked while the session was in transit, both nodes may have missed it.
         self.resync.request(storage::Invalidation::Access(account.id));
         match self.cluster_state.peers().replace(&entry, session.entry()).await {
@@ -265,7 +267,7 @@ impl SessionTransfers {
             return router.end(session, [].into()).await;
         }
         self.directory.remove(session);
-        session.set_ended();
+        session.set_ended(router);
         router.reroute_queued(session, session.inbox.close_and_take(), 0).await;
     }
 
@@ -284,6 +286,7 @@ impl SessionTransfers {
         };
         if let Some(row) = entry.log_id() {
             self.storage.log().observe(row);
+            session.position.skip_to(row);
             let in_flight = session.account.in_flight();
             if in_flight.receive_transferred(row, &full_jid, node, to.generation) {
                 self.forwarder.notify_released(

@@ -196,6 +196,7 @@ impl SessionTransfers {
             recent_changes: session.account.push_ledger.recent(),
             has_recent_fault: self.resync.moves.has_recent_fault() || self.storage.is_unavailable(),
             is_replay_due: !session.inbox.is_replay_complete(),
+            position: router.sequencer.export_position(&session),
             state,
             rooms: session.joined_rooms(),
         };

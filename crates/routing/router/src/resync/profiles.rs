@@ -58,7 +58,7 @@ async fn reload(cx: &Context, account: &Arc<Account>) -> Result<(), StorageError
 
     match with_database_timeout(account.resync_profile(cx.storage())).await {
         Ok(Some(before)) if has_pending(account) => {
-            _ = tokio::spawn(announce(cx.clone(), account.clone(), before, revoked))
+            _ = tokio::spawn(announce(cx.clone(), account.clone(), before, revoked));
         }
         Ok(None) if account.loaded_profile().is_some() => cx.resync().request(Invalidation::Profile(account.id)),
         Ok(_) => {}

@@ -60,7 +60,7 @@ enum NodeLossEvent {
     /// A lost node's stream has ended. Later events wait until its last frames have been handled.
     StreamEnded(Arc<Membership>, NodeId),
     /// A node was lost. Carries the messages it never received.
-    Node(NodeId, Vec<Bytes>),
+    Node(NodeId, Vec<Bytes>, Duration),
     /// Messages that could not be delivered to a node.
     Undelivered(NodeId, Vec<Bytes>),
     /// Remote sessions that are no longer in the directory, the IDs of the remaining members, and this node's
@@ -203,7 +203,7 @@ async fn handle_losses(router: Arc<Router>, mut receiver: mpsc::UnboundedReceive
     while let Some(loss) = receiver.recv().await {
         match loss {
             NodeLossEvent::StreamEnded(membership, node) => membership.drained(node).await,
-            NodeLossEvent::Node(node, undelivered) => router.on_node_gone(node.0, undelivered).await,
+            NodeLossEvent::Node(node, undelivered, silence) => router.on_node_gone(node.0, undelivered, silence).await,
             NodeLossEvent::Undelivered(node, messages) => router.on_undelivered(node.0, messages).await,
             NodeLossEvent::Sessions(sessions, mut nodes, membership) => {
                 // A node that was admitted while this event was queued is not gone.
@@ -274,12 +274,12 @@ impl ClusterHandler for ClusterEventHandler {
         }
     }
 
-    fn on_node_lost(&self, node: NodeId, undelivered: Vec<Bytes>) {
+    fn on_node_lost(&self, node: NodeId, undelivered: Vec<Bytes>, silence: Duration) {
         self.router.storage().log().fence(node.0);
         if let Some(membership) = self.membership() {
             self.queue_loss(NodeLossEvent::StreamEnded(membership, node));
         }
-        self.queue_loss(NodeLossEvent::Node(node, undelivered));
+        self.queue_loss(NodeLossEvent::Node(node, undelivered, silence));
     }
 
     fn on_undelivered(&self, node: NodeId, messages: Vec<Bytes>) {

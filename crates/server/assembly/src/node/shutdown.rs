@@ -17,6 +17,8 @@ const STREAMS_TIMEOUT: Duration = Duration::from_secs(20);
 const ROOMS_TIMEOUT: Duration = Duration::from_secs(4);
 /// Timeout for flushing stanzas queued for remote servers and components.
 const REMOTE_SERVERS_TIMEOUT: Duration = Duration::from_secs(3);
+/// Timeout for committing messages before leaving the cluster.
+const MESSAGES_TIMEOUT: Duration = Duration::from_secs(5);
 /// Timeout for leaving the cluster.
 const CLUSTER_TIMEOUT: Duration = Duration::from_secs(6);
 /// Timeout for in-flight HTTP and control requests to finish.
@@ -60,6 +62,8 @@ impl Node {
             .map(|subsystem| subsystem.stop(REMOTE_SERVERS_TIMEOUT));
         tokio::join!(OptionFuture::from(remote_servers), OptionFuture::from(components));
 
+        // Peers fence this node's writes once it has left. A failure is reported when the database is closed.
+        let _ = timeout(MESSAGES_TIMEOUT, server.router.forwarder().flush_received()).await;
         self.cluster.stop(CLUSTER_TIMEOUT).await;
         self.background.stop.cancel();
         self.background.tasks.close();

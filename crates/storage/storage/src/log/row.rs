@@ -7,7 +7,7 @@ use crate::db::Row;
 use crate::{AccountId, HostId, LogId, RoomId, StorageError};
 
 /// The account, room or host that a row belongs to.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize, serde::Deserialize)]
 pub enum LogOwner {
     /// An account, which owns the messages it sent and received.
     Account(AccountId),

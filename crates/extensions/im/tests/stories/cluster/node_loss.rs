@@ -19,7 +19,11 @@ async fn contacts_on_failed_node_become_unavailable_once() {
     juliet.receives("<presence type='unavailable' from='romeo@localhost/orchard' to='juliet@localhost'/>");
     juliet.receives_nothing();
     stranger.receives_nothing();
-    cluster.harness(1).router.on_node_gone(2, Vec::new()).await;
+    cluster
+        .harness(1)
+        .router
+        .on_node_gone(2, Vec::new(), std::time::Duration::ZERO)
+        .await;
     juliet.receives_nothing();
     // A contact that logs in on another node is visible again.
     let _again = cluster.harness(3).online("romeo@localhost/orchard").await;

@@ -1,0 +1,331 @@
+//! The state behind [`Sequencer`](super::Sequencer). Frames are sent while it is locked, which keeps them in order.
+
+use std::{
+    collections::{HashMap, VecDeque},
+    mem,
+    sync::Arc,
+    time::Duration,
+};
+
+use base::hash::RandomState;
+use protocol::Jid;
+use tokio::time::{sleep, timeout};
+
+use super::{
+    duplicates::RecentResends,
+    locks::{Effect, LockMessage, Locks, Term},
+    message::{Outcome, SequencerMessage, decode_error},
+    outbox::{Outbox, PROGRESS_THRESHOLD, Pending},
+    worker::{self, Job},
+};
+use crate::{
+    Peers, Router, Sessions, Standalone,
+    peers::frame::{self, Frame},
+    replay::HoldGuard,
+};
+
+/// Delay before a submission that is in doubt is made again.
+const RETRY_DELAY: Duration = Duration::from_millis(250);
+/// Maximum time for which a grant waits for this node's offline messages to be committed.
+const GRANT_FLUSH_TIMEOUT: Duration = Duration::from_secs(3);
+/// Stands for this node in submissions to itself, whose outcomes must survive a change of incarnation.
+pub(super) const LOCAL: u64 = u64::MAX;
+
+pub(super) struct State {
+    pub(super) peers: Arc<dyn Peers>,
+    /// The incarnation under which this node writes while it relies on `locks`.
+    pub(super) writer: Option<u64>,
+    pub(super) locks: Locks,
+    /// The accounts that have sessions on this node.
+    pub(super) online: HashMap<Jid, Online, RandomState>,
+    /// The accounts that have messages in progress on this node.
+    pub(super) lanes: HashMap<Jid, Lane, RandomState>,
+    pub(super) resends: RecentResends,
+    /// Total size of the outboxes.
+    pub(super) bytes: usize,
+    /// The number of this node's latest submission.
+    last_sent: u64,
+    /// The number of each peer's latest submission to this node.
+    pub(super) last_received: HashMap<u64, u64, RandomState>,
+}
+
+#[derive(Default)]
+pub(super) struct Online {
+    pub(super) sessions: Sessions,
+    /// Whether a replay is waiting for the account to get a sequencer.
+    pub(super) needs_replay: bool,
+}
+
+/// One account's messages in progress.
+#[derive(Default)]
+pub(super) struct Lane {
+    pub(super) outbox: Outbox,
+    /// Submissions that this node has accepted as the sequencer. Bounded by the outboxes of their origins.
+    pub(super) jobs: VecDeque<Job>,
+    /// Whether a task has the account's turn.
+    pub(super) is_busy: bool,
+}
+
+impl State {
+    pub(super) fn new() -> Self {
+        Self {
+            peers: Arc::new(Standalone::default()),
+            writer: None,
+            locks: Locks::default(),
+            online: HashMap::default(),
+            lanes: HashMap::default(),
+            resends: RecentResends::default(),
+            bytes: 0,
+            last_sent: 0,
+            last_received: HashMap::default(),
+        }
+    }
+
+    /// Does whatever an account's state now allows. Returns the backpressure delay of the link to its sequencer.
+    pub(super) fn advance(&mut self, router: &Arc<Router>, account: &Jid) -> Duration {
+        let pause = self.dispatch(router, account);
+        let is_busy = self.lanes.get(account).is_some_and(|lane| lane.is_busy);
+        self.locks.update(account, self.wants_lock(account), is_busy);
+        self.apply_effects(router);
+        self.dispatch(router, account);
+
+        if self.claim_jobs(account) {
+            tokio::spawn(worker::start(router, account));
+        } else if self
+            .lanes
+            .get(account)
+            .is_some_and(|lane| !lane.is_busy && lane.outbox.bytes() == 0)
+        {
+            self.lanes.remove(account);
+        }
+        pause
+    }
+
+    pub(super) fn advance_all(&mut self, router: &Arc<Router>) {
+        let accounts: Vec<_> = self.online.keys().chain(self.lanes.keys()).cloned().collect();
+        for account in accounts {
+            self.advance(router, &account);
+        }
+    }
+
+    /// Takes the account's turn if it has jobs that no worker is processing.
+    pub(super) fn claim_jobs(&mut self, account: &Jid) -> bool {
+        let lane = self.lanes.get_mut(account);
+        lane.is_some_and(|lane| !lane.jobs.is_empty() && !mem::replace(&mut lane.is_busy, true))
+    }
+
+    /// Ends a task's turn.
+    pub(super) fn end_turn(&mut self, router: &Arc<Router>, account: &Jid) {
+        let Some((key, mut lane)) = self.lanes.remove_entry(account) else {
+            return;
+        };
+        if !lane.jobs.is_empty() || lane.outbox.bytes() > 0 {
+            lane.is_busy = false;
+            self.lanes.insert(key, lane);
+        } else if self.locks.is_held(account) && self.online.contains_key(account) {
+            return;
+        }
+        self.advance(router, account);
+    }
+
+    /// A node without sessions also takes the lock if it has submissions and the account has no sequencer.
+    fn wants_lock(&self, account: &Jid) -> bool {
+        let needs_lock = |lane: &Lane| {
+            if self.locks.is_held(account) {
+                lane.is_busy || !lane.jobs.is_empty()
+            } else {
+                lane.outbox.has_unsent() && (self.locks.is_free(account) || self.locks.is_requested(account))
+            }
+        };
+        self.online.contains_key(account) || self.lanes.get(account).is_some_and(needs_lock)
+    }
+
+    /// Sends the unsent submissions to the account's sequencer, if it has one.
+    fn dispatch(&mut self, router: &Arc<Router>, account: &Jid) -> Duration {
+        let mut pause = Duration::ZERO;
+        let Some(Term { ticket, node }) = self.locks.holder(account) else {
+            return pause;
+        };
+        let node = if node == self.locks.me() { LOCAL } else { node };
+        while let Some(lane) = self.lanes.get_mut(account)
+            && let Some(submission) = lane.outbox.send_next(node, self.last_sent + 1)
+        {
+            self.last_sent += 1;
+            let message = SequencerMessage::Submit {
+                ticket,
+                number: self.last_sent,
+                wants_progress: lane.outbox.undelivered() >= PROGRESS_THRESHOLD,
+                submission,
+            };
+            pause = self.send(router, node, account, message);
+        }
+        pause
+    }
+
+    /// Sends a message to a peer or to [`LOCAL`], and returns the link's backpressure delay.
+    pub(super) fn send(
+        &mut self,
+        router: &Arc<Router>,
+        node: u64,
+        account: &Jid,
+        message: SequencerMessage,
+    ) -> Duration {
+        if node != LOCAL {
+            return send(router, &*self.peers, node, account, message);
+        }
+        self.receive(router, LOCAL, account, message);
+        Duration::ZERO
+    }
+
+    /// Applies a message. The caller must then call [`Self::advance`].
+    pub(super) fn receive(&mut self, router: &Arc<Router>, node: u64, account: &Jid, message: SequencerMessage) {
+        match message {
+            SequencerMessage::Lock(message) => {
+                self.locks.on_message(node, account, message);
+                if let LockMessage::Release { accepted } = message
+                    && let Some(lane) = self.lanes.get_mut(account)
+                {
+                    lane.outbox
+                        .take_back(false, |to, number| to == node && number > accepted);
+                }
+            }
+            SequencerMessage::Submit {
+                ticket,
+                number,
+                wants_progress,
+                submission,
+            } => {
+                self.last_received.insert(node, number);
+                // If that term is over, its release makes the origin take the submission back.
+                if self.locks.holder(account)
+                    == Some(Term {
+                        ticket,
+                        node: self.locks.me(),
+                    })
+                {
+                    let job = Job {
+                        origin: node,
+                        number,
+                        wants_progress,
+                        submission,
+                        lookup: None,
+                    };
+                    self.lanes.entry(account.clone()).or_default().jobs.push_back(job);
+                }
+            }
+            SequencerMessage::Progress { number, pause } => {
+                if let Some(lane) = self.lanes.get_mut(account)
+                    && let Some(sender) = lane.outbox.record_progress(number)
+                    && let Some(session) = router.directory.find(sender)
+                {
+                    session.throttle(pause);
+                }
+            }
+            SequencerMessage::Finished { number, outcome } => {
+                let lane = self.lanes.get_mut(account);
+                if let Some(pending) = lane.and_then(|lane| lane.outbox.finish(node, number)) {
+                    self.bytes -= pending.bytes();
+                    self.finish(router, account, pending, outcome);
+                }
+            }
+        }
+    }
+
+    fn finish(&mut self, router: &Arc<Router>, account: &Jid, pending: Pending, outcome: Outcome) {
+        match outcome {
+            Outcome::Done => pending.settle(),
+            Outcome::InDoubt => self.park(router, account, pending),
+            Outcome::Rejected(error) => {
+                let bounce = pending.bounce(router.clone(), account.clone(), decode_error(&error));
+                router.cluster_state.spawn(bounce);
+            }
+        }
+    }
+
+    /// Schedules the resubmission of a message that is in doubt.
+    pub(super) fn park(&mut self, router: &Arc<Router>, account: &Jid, pending: Pending) {
+        self.bytes += pending.bytes();
+        if !self.lanes.entry(account.clone()).or_default().outbox.park(pending) {
+            return;
+        }
+        let router = router.clone();
+        let account = account.clone();
+        tokio::spawn(async move {
+            sleep(RETRY_DELAY).await;
+            while router.storage.log().is_stalled() {
+                sleep(RETRY_DELAY).await;
+            }
+            let mut state = router.sequencer.state.lock();
+            if let Some(lane) = state.lanes.get_mut(&account) {
+                lane.outbox.unpark();
+            }
+            state.advance(&router, &account);
+        });
+    }
+
+    pub(super) fn apply_effects(&mut self, router: &Arc<Router>) {
+        for (account, effect) in self.locks.take_effects() {
+            let send = |node, message| _ = send(router, &*self.peers, node, &account, SequencerMessage::Lock(message));
+            match effect {
+                Effect::Send(node, message) => send(node, message),
+                Effect::Release { node } => {
+                    let accepted = self.last_received.get(&node).copied().unwrap_or_default();
+                    send(node, LockMessage::Release { accepted });
+                }
+                Effect::Grant { node, round } => self.grant(router, node, account, round),
+                Effect::Acquired { has_backlog } => self.on_acquired(router, &account, has_backlog),
+            }
+        }
+    }
+
+    /// Grants a lock once this node's offline messages for the account are committed, so that they can be replayed ahead
+    /// of new ones. During a database outage, chat continues without them.
+    fn grant(&self, router: &Arc<Router>, node: u64, jid: Jid, round: u64) {
+        let log = router.storage.log();
+        let backlog = router.accounts.get_cached(jid.as_str()).filter(|account| {
+            account.take_new_backlog() || account.last_offline_id().is_some() && log.has_queued(account.id.into())
+        });
+        let has_backlog = backlog.is_some();
+        let grant = SequencerMessage::Lock(LockMessage::Grant { round, has_backlog });
+        let Some(account) = backlog.filter(|account| log.has_queued(account.id.into()) && !log.is_stalled()) else {
+            send(router, &*self.peers, node, &jid, grant);
+            return;
+        };
+
+        let peers = self.peers.clone();
+        router.cluster_state.spawn({
+            let router = router.clone();
+            async move {
+                let _ = timeout(GRANT_FLUSH_TIMEOUT, router.storage.log().flush_owner(account.id.into())).await;
+                send(&router, &*peers, node, &jid, grant);
+            }
+        });
+    }
+
+    /// Replays stored messages ahead of the new sequencer's, if there may be any.
+    fn on_acquired(&mut self, router: &Arc<Router>, account: &Jid, has_backlog: bool) {
+        let Some(online) = self.online.get_mut(account) else {
+            return;
+        };
+        let needs_replay = mem::take(&mut online.needs_replay) || has_backlog;
+        if needs_replay && let Some(session) = online.sessions.last() {
+            let account = session.account.clone();
+            account.set_has_offline_messages(true);
+            let holds: Vec<_> = online.sessions.iter().map(HoldGuard::new).collect();
+            router.cluster_state.spawn({
+                let router = router.clone();
+                async move { router.replayer.replay_before(&router, &account, holds).await }
+            });
+        }
+    }
+}
+
+fn send(router: &Router, peers: &dyn Peers, node: u64, account: &Jid, message: SequencerMessage) -> Duration {
+    let frame = Frame::Sequencer {
+        account: account.clone(),
+        clock: router.storage.log().next_id(),
+        message,
+    };
+    // This fails only if one of the two incarnations has ended, which triggers recovery by itself.
+    peers.send(node, frame::encode(&frame)).unwrap_or_default()
+}
