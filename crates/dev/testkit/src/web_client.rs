@@ -95,12 +95,18 @@ pub async fn open_websocket(
 /// # Panics
 /// If the server rejects the handshake.
 pub async fn websocket(address: SocketAddr) -> Wire {
-    let socket = open_websocket(address, "/ws")
-        .await
-        .expect("WebSocket handshake failed");
+    try_websocket(address).await.expect("WebSocket handshake failed")
+}
+
+/// Like [`websocket`], for a server that may be down.
+///
+/// # Errors
+/// If the connection or the handshake fails.
+pub async fn try_websocket(address: SocketAddr) -> io::Result<Wire> {
+    let socket = open_websocket(address, "/ws").await.map_err(io::Error::other)?;
     let (client, server) = memory_pair(BUFFER_BYTES);
     tokio::spawn(relay_websocket(socket, server));
-    Wire::from_transport(client)
+    Ok(Wire::from_transport(client))
 }
 
 /// Connects over BOSH, distributing requests round-robin across `addresses` like a load balancer. Dropping the returned

@@ -56,9 +56,15 @@ pub(super) fn server_command(program: &Path, instance: &Instance, durability: Du
         "--table-definition-cache=4000",
     ]);
     match instance.port {
-        Some(port) => server.arg("--bind-address=127.0.0.1").arg(format!("--port={port}")),
+        Some(port) => server
+            .arg(format!("--bind-address={}", instance.host()))
+            .arg(format!("--port={port}")),
         None => server.arg("--skip-networking"),
     };
+    if instance.network.is_some() {
+        // A private network has no DNS server, so reverse lookups would stall logins.
+        server.arg("--skip-name-resolve");
+    }
     server.arg(format!("--datadir={}", instance.data.display()));
     server.arg(private_tmpdir(instance));
     server.arg(format!("--socket={}", socket(instance)));

@@ -124,6 +124,13 @@ impl Server {
         Self::launch(Kind::Mysql, Instance::on_port(Kind::Mysql, port)?, Durability::Relaxed)
     }
 
+    /// Like [`Server::start_mysql_on_port`], but listens in a private network. The caller must create a remote user.
+    pub fn start_mysql_in_network(port: u16, network: Network) -> Result<Self> {
+        let mut instance = Instance::on_port(Kind::Mysql, port)?;
+        instance.network = Some(network);
+        Self::launch(Kind::Mysql, instance, Durability::Relaxed)
+    }
+
     /// Spawns the supervisor without starting the server.
     pub(super) fn supervise(kind: Kind, instance: Instance, server: &Command) -> Result<Self> {
         // PostgreSQL needs a chance to terminate its children and free its shared memory.
