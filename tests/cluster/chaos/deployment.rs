@@ -1,15 +1,14 @@
 //! Implements the workload's faults with signals and dropped packets, and its commands with the CLI.
 
-use std::{io, net::SocketAddr, sync::Arc, time::Duration};
+use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
 use nix::sys::signal::Signal;
-use sim::{Command, Connector, DOMAIN, Deployment, Fault, FeedEvent, Node, PASSWORD, Room, User};
-use testkit::{databases::PostgresPair, insecure_tls};
-use tokio::{net::TcpStream, task::block_in_place};
-use tokio_rustls::{TlsConnector, client::TlsStream};
+use sim::{Command, Deployment, Fault, FeedEvent, Node, PASSWORD, Room, User};
+use testkit::databases::{self, PostgresPair};
+use tokio::task::block_in_place;
 
-use super::NODES;
+use super::{NODES, connector::MixedTransports};
 use crate::{
     failover::free_ports,
     fleet::Fleet,
@@ -22,7 +21,7 @@ const FEED: &str = "checker";
 
 pub(super) struct Processes {
     fleet: Fleet,
-    database: PostgresPair,
+    database: DatabaseServers,
     active_faults: Vec<Fault>,
     /// Nodes whose crash or shutdown has been healed. A node may fail to start without the database or its peers, so
     /// they stay down until no fault is active.
@@ -34,28 +33,42 @@ impl Processes {
     /// Needs no root, but supports neither network faults nor restarts.
     pub(super) async fn on_loopback() -> Result<Self> {
         let database = block_in_place(|| PostgresPair::start(free_ports()?))?;
-        Self::start(Fleet::prepare_on(&database.url(), NODES)?, database).await
+        Self::start(
+            Fleet::prepare_on(&database.url(), NODES)?,
+            DatabaseServers::Replicated(Box::new(database)),
+        )
+        .await
     }
 
-    pub(super) async fn on_private_network() -> Result<Self> {
+    pub(super) async fn on_postgres() -> Result<Self> {
+        let mut fleet = Self::prepare_network()?;
+        let pair = fleet.use_postgres_pair()?;
+        Self::start(fleet, DatabaseServers::Replicated(Box::new(pair))).await
+    }
+
+    pub(super) async fn on_mysql() -> Result<Self> {
+        let mut fleet = Self::prepare_network()?;
+        let server = fleet.use_mysql()?;
+        println!("database version {}", server.query("SELECT VERSION()")?);
+        Self::start(fleet, DatabaseServers::Single(Box::new(server))).await
+    }
+
+    fn prepare_network() -> Result<Fleet> {
         let mut fleet = Fleet::prepare_on_network(NODES)?;
-        let network = fleet.net()?.database_network();
-        let database = block_in_place(|| PostgresPair::start_in_network([5433, 5434], &network))?;
         for node in 1..=NODES {
-            fleet.set(
-                node,
-                "HEARTH_DATABASE__URL",
-                &format!("{}?sslmode=disable", database.url()),
-            )?;
+            let address = fleet.net()?.address(Server(node));
+            fleet.set(node, "HEARTH_HTTP__LISTEN", &format!("{address}:7070"))?;
         }
-        Self::start(fleet, database).await
+        Ok(fleet)
     }
 
-    async fn start(mut fleet: Fleet, database: PostgresPair) -> Result<Self> {
+    async fn start(mut fleet: Fleet, database: DatabaseServers) -> Result<Self> {
         fleet.start_all()?;
         lift_limits(&fleet)?;
         // Push notifications must not leave the machine.
         fleet.run(1, &["property", "set", "s2s.enabled", "false"])?;
+        // The web clients speak plain HTTP, which counts as encrypted only from loopback or a trusted proxy.
+        fleet.run(1, &["property", "set", "http.proxies", "10.201.0.0/16"])?;
         // All devices share one IP address, and those of revoked accounts keep trying to log in.
         fleet.run(
             1,
@@ -95,13 +108,13 @@ impl Processes {
         )
     }
 
-    pub(super) fn connector(&self) -> Result<DirectTls> {
-        Ok(DirectTls {
-            addresses: (1..=NODES)
-                .map(|node| self.fleet.address(node))
-                .collect::<Result<_>>()?,
-            tls: Arc::new(insecure_tls::client_config()).into(),
-        })
+    /// Like [`Self::supports`], for a database that cannot fail over.
+    pub(super) fn supports_without_standby(fault: &Fault) -> bool {
+        Self::supports(fault) && !matches!(fault, Fault::DatabaseFailover | Fault::ReplicationLag)
+    }
+
+    pub(super) fn connector(&self) -> Result<MixedTransports> {
+        MixedTransports::new(&self.fleet)
     }
 
     pub(super) fn finish(self) -> Result<()> {
@@ -150,7 +163,7 @@ impl Deployment for Processes {
             Fault::DatabaseOutage => self.database.primary().stop()?,
             Fault::DatabaseStall => self.database.primary().freeze()?,
             Fault::DatabaseFailover => self.database.primary().kill()?,
-            Fault::ReplicationLag => self.database.stop_replication()?,
+            Fault::ReplicationLag => self.database.pair()?.stop_replication()?,
             Fault::ClusteringDisabled => self.fleet.disable(1)?,
             _ => bail!("{fault:?} occurs only in simulation"),
         }
@@ -178,7 +191,7 @@ impl Deployment for Processes {
             Fault::DatabaseStall => self.database.primary().unfreeze()?,
             Fault::DatabaseFailover => {
                 self.needs_new_standby = true;
-                self.database.promote()?;
+                self.database.pair()?.promote()?;
             }
             Fault::ReplicationLag => self.needs_new_standby = true,
             Fault::ClusteringDisabled => self.fleet.enable(1)?,
@@ -193,7 +206,7 @@ impl Deployment for Processes {
 
     async fn recover(&mut self) -> Result<()> {
         if std::mem::take(&mut self.needs_new_standby) {
-            self.database.rebuild_standby()?;
+            self.database.pair()?.rebuild_standby()?;
         }
         self.database.wait_for_standby()?;
         self.fleet.wait_members(NODES, RECOVERY_TIMEOUT).await
@@ -254,24 +267,30 @@ fn links_across(is_inside: impl Fn(Node) -> bool) -> Vec<(Peer, Peer)> {
         .collect()
 }
 
-#[derive(Clone)]
-pub(super) struct DirectTls {
-    addresses: Vec<SocketAddr>,
-    tls: TlsConnector,
+enum DatabaseServers {
+    Replicated(Box<PostgresPair>),
+    Single(Box<databases::Server>),
 }
 
-impl Connector for DirectTls {
-    type Stream = TlsStream<TcpStream>;
-
-    fn nodes(&self) -> usize {
-        self.addresses.len()
+impl DatabaseServers {
+    fn primary(&mut self) -> &mut databases::Server {
+        match self {
+            Self::Replicated(pair) => pair.primary(),
+            Self::Single(server) => server.as_mut(),
+        }
     }
 
-    async fn connect(&self, node: Node) -> io::Result<Self::Stream> {
-        let socket = TcpStream::connect(self.addresses[node - 1]).await?;
-        socket.set_nodelay(true)?;
-        self.tls
-            .connect(DOMAIN.try_into().map_err(io::Error::other)?, socket)
-            .await
+    fn pair(&mut self) -> Result<&mut PostgresPair> {
+        match self {
+            Self::Replicated(pair) => Ok(pair.as_mut()),
+            Self::Single(_) => bail!("the database has no standby"),
+        }
+    }
+
+    fn wait_for_standby(&mut self) -> Result<()> {
+        match self {
+            Self::Replicated(pair) => pair.wait_for_standby(),
+            Self::Single(_) => Ok(()),
+        }
     }
 }

@@ -1,12 +1,19 @@
-//! Runs the workload and guarantee checker of the `sim` crate against three real nodes and PostgreSQL with a
-//! synchronous standby. See `crates/dev/sim/README.md`.
+//! Runs the workload and guarantee checker of the `sim` crate against three real nodes and a real database.
+//! See `crates/dev/sim/README.md`.
 
+mod connector;
 mod deployment;
 
-use std::{collections::BTreeMap, fs, path::Path};
+use std::{
+    collections::BTreeMap,
+    fs,
+    path::Path,
+    time::{Duration, Instant},
+};
 
 use anyhow::{Result, ensure};
-use sim::{Recorder, Round, Violation, known_defect};
+use sim::{Fault, Recorder, Round, Violation, known_defect};
+use testkit::databases::Kind;
 use tests::support::random::Random;
 
 use crate::from_env;
@@ -26,26 +33,47 @@ async fn only_known_defects_appear_without_faults() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn only_known_defects_appear_under_random_faults() -> Result<()> {
-    let seed = from_env("HEARTH_CHAOS_SEED", Random::fresh_seed())?;
-    println!("HEARTH_CHAOS_SEED={seed}");
-    let rounds = Round::random(NODES, seed, Processes::supports).take(from_env("HEARTH_CHAOS_ROUNDS", 22)?);
-    run(
-        &seed.to_string(),
-        Processes::on_private_network().await?,
-        rounds.collect(),
-        seed,
+async fn guarantees_hold_on_postgresql() -> Result<()> {
+    run_random_faults("postgresql", Processes::on_postgres().await?, Processes::supports, 30).await
+}
+
+/// Uses MariaDB unless `HEARTH_TEST_MYSQL_BIN` is set. `cargo xtask soak` runs it both ways.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn guarantees_hold_on_mysql() -> Result<()> {
+    let database = Kind::Mysql.to_string().to_lowercase();
+    run_random_faults(
+        &database,
+        Processes::on_mysql().await?,
+        Processes::supports_without_standby,
+        10,
     )
     .await
 }
 
-async fn run(name: &str, mut processes: Processes, rounds: Vec<Round>, seed: u64) -> Result<()> {
+async fn run_random_faults(
+    database: &str,
+    processes: Processes,
+    is_supported: fn(&Fault) -> bool,
+    default_minutes: u64,
+) -> Result<()> {
+    let seed = from_env("HEARTH_CHAOS_SEED", Random::fresh_seed())?;
+    println!("HEARTH_CHAOS_SEED={seed}");
+    let duration = Duration::from_secs(60 * from_env("HEARTH_CHAOS_MINUTES", default_minutes)?);
+
+    // Rounds are drawn lazily, so the clock starts after the setup, and the last round runs to completion.
+    let mut started: Option<Instant> = None;
+    let rounds = Round::random(NODES, seed, is_supported)
+        .take_while(move |_| started.get_or_insert_with(Instant::now).elapsed() < duration);
+    run(&format!("{database}-{seed}"), processes, rounds, seed).await
+}
+
+async fn run(name: &str, mut processes: Processes, rounds: impl IntoIterator<Item = Round>, seed: u64) -> Result<()> {
     let recorder = Recorder::start();
     let connector = processes.connector()?;
     let rounds = rounds
         .into_iter()
         .inspect(|round| println!("round with faults {:?}", round.faults()));
-    let outcome = sim::run(&mut processes, connector, rounds, seed, &recorder).await;
+    let outcome = sim::run(&mut processes, connector.clone(), rounds, seed, &recorder).await;
 
     let history = recorder.history();
     let directory = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("chaos-{name}"));
@@ -66,6 +94,7 @@ async fn run(name: &str, mut processes: Processes, rounds: Vec<Round>, seed: u64
     for path in ["acknowledged messages", "carbons", "catch-up deliveries", "resumptions"] {
         ensure!(coverage.contains_key(path), "the run had no {path}");
     }
+    connector.ensure_web_coverage()?;
     processes.finish()
 }
 

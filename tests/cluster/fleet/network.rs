@@ -1,6 +1,7 @@
 //! Fleets on a private network, where each node runs on its own simulated machine.
 
 use anyhow::{Context as _, Result};
+use testkit::databases::{PostgresPair, Server};
 use tokio::task::block_in_place;
 
 use super::{Fleet, Node, home};
@@ -26,6 +27,33 @@ impl Fleet {
             net: Some(net),
             _database: None,
         })
+    }
+
+    /// Starts PostgreSQL with a synchronous standby on the private network, and points the stopped nodes at it.
+    pub(crate) fn use_postgres_pair(&mut self) -> Result<PostgresPair> {
+        let network = self.net()?.database_network();
+        let pair = block_in_place(|| PostgresPair::start_in_network([5433, 5434], &network))?;
+        self.set_database_url(&format!("{}?sslmode=disable", pair.url()))?;
+        Ok(pair)
+    }
+
+    /// Starts MariaDB or MySQL on the private network, and points the stopped nodes at it.
+    pub(crate) fn use_mysql(&mut self) -> Result<Server> {
+        const PORT: u16 = 3306;
+        let network = self.net()?.database_network();
+        let host = network.address;
+        let server = block_in_place(|| Server::start_mysql_in_network(PORT, network))?;
+        server
+            .query("CREATE DATABASE chat; CREATE USER hearth IDENTIFIED BY 'secret'; GRANT ALL ON chat.* TO hearth")?;
+        self.set_database_url(&format!("mysql://hearth:secret@{host}:{PORT}/chat?ssl-mode=DISABLED"))?;
+        Ok(server)
+    }
+
+    fn set_database_url(&mut self, url: &str) -> Result<()> {
+        for node in 1..=self.size() {
+            self.set(node, "HEARTH_DATABASE__URL", url)?;
+        }
+        Ok(())
     }
 
     /// Starts a cluster on a private network and creates the given users as mutual contacts.

@@ -4,7 +4,8 @@ use std::time::Instant;
 
 use anyhow::Result;
 
-use super::{Options, Phase, Runner, Summary, Tier, earlier, fuzz};
+use super::{MYSQL, Options, Phase, Runner, Summary, Tier, earlier, fuzz};
+use crate::install;
 use crate::metadata::Metadata;
 
 /// Filterset for the tests that can be scaled up.
@@ -14,6 +15,10 @@ const LONG_TESTS: &str = "(package(tests) & (binary(cluster) | binary(kill))) | 
 /// instead of [`LONG_TESTS`] if `MIXED_VERSION_FILTER` is given on the command line.
 const MIXED_VERSION_TESTS: &str = "binary_id(tests::upgrade) & test(/^mixed_versions::/)";
 const MIXED_VERSION_FILTER: &str = "mixed_versions";
+
+/// The chaos test that runs on MariaDB first and is then repeated on MySQL.
+const MYSQL_CHAOS_TEST: &str = "chaos::guarantees_hold_on_mysql";
+const MYSQL_CHAOS_PHASE: Phase = Phase::new("chaos on MySQL 8.4", "test(/^chaos::.*_on_mysql$/)");
 
 /// Environment variables that scale the tests up, unless the user has already set them.
 const SCALE_ENV: &[(&str, &str)] = &[
@@ -25,6 +30,7 @@ const SCALE_ENV: &[(&str, &str)] = &[
     ("HEARTH_CLUSTER_PAIRS", "12"),
     ("HEARTH_CLUSTER_STARTS", "20"),
     ("HEARTH_CLUSTER_TOGGLES", "50"),
+    ("HEARTH_CLUSTER_ZONE_LOSSES", "5"),
     ("HEARTH_CYCLES", "1000000"),
     ("HEARTH_DIRECTORY_PEOPLE", "20000"),
     ("HEARTH_KILL_PAIRS", "200"),
@@ -63,6 +69,16 @@ pub(crate) fn soak(earlier: Option<&str>, options: &Options) -> Result<bool> {
         }],
         &mut summary,
     )?;
+    if options.filters.is_empty() || options.filters.iter().any(|filter| MYSQL_CHAOS_TEST.contains(*filter)) {
+        match install::conda(&target, MYSQL) {
+            Ok(binaries) => {
+                runner.set_env("HEARTH_TEST_MYSQL_BIN", binaries);
+                runner.run(&[MYSQL_CHAOS_PHASE], &mut summary)?;
+            }
+            Err(error) => summary.skip_phases(format!("{}: {error:#}", MYSQL_CHAOS_PHASE.name)),
+        }
+    }
+
     let mut has_passed = runner.finish(summary)?;
     if earlier.is_none() && options.filters.is_empty() {
         has_passed &= fuzz(options)?;
