@@ -64,6 +64,7 @@ mod tokens;
 mod triangle;
 mod user;
 mod web_proxies;
+mod zone_loss;
 
 use std::time::Duration;
 
