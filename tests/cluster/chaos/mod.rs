@@ -22,7 +22,7 @@ use deployment::Processes;
 const NODES: usize = 3;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn only_known_defects_appear_without_faults() -> Result<()> {
+async fn guarantees_hold_without_faults() -> Result<()> {
     run(
         "fault-free",
         Processes::on_loopback().await?,

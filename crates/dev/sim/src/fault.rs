@@ -172,7 +172,10 @@ impl Fault {
 
     /// Returns whether this fault can delay or lose messages between nodes.
     pub(crate) fn disturbs_links(self) -> bool {
-        self.stops_node() || self.silences_node() || self.slows_links() || self == Self::ClusteringDisabled
+        self.stops_node()
+            || self.silences_node()
+            || self.slows_links()
+            || matches!(self, Self::ClusteringDisabled | Self::DatabasePartition(_))
     }
 
     /// Returns whether two faults may occur in the same round. They must hit different processes, and toggling

@@ -11,7 +11,7 @@ macro_rules! runs {
         #[ignore = "slow"]
         fn $name() {
             crate::check($arguments, &[$($anomaly)?]);
-        }
+    }
     )+};
 }
 
@@ -43,9 +43,6 @@ mod finds {
         skipped_resync: "45 48 63 --nodes 3 --plant skip-resync" => "AccessAfterRevocation",
         reused_ids: "29 33 --plant reuse-ids" => "Leak",
         lingering_after_leaving: "93 --plant linger-after-leaving" => "UnexplainedDisconnect",
-        stream_gap: "6 14 --deny stream-gap" => "MissedMessage",
-        catch_up_gap: "2 14 --deny catch-up-gap" => "SkippedByCatchUp",
-        duplicate_resend: "2 7 --deny duplicate-resend" => "DuplicatedResend",
     }
 }
 

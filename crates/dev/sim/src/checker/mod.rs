@@ -353,12 +353,12 @@ impl Checker<'_> {
         }
 
         for (at, delivery, message) in index.deliveries() {
-            // During a fault, a message may be delivered without being committed to the archive. When the sender
-            // resends it, it is archived under a different stanza ID.
-            let may_be_uncommitted = message.is_resent
+            // During a fault, a message may be delivered without being committed to the archive. When its sender resends it, or
+            // the sender's node resubmits it after a node failure, it is archived under a different stanza ID.
+            let faults = index.faults(index.round(message.sent_at));
+            let may_be_uncommitted = faults.iter().any(|fault| message.is_resent || fault.disturbs_links())
                 && delivery.path != DeliveryPath::CatchUp
-                && delivery.stanza_id.is_some()
-                && !index.faults(index.round(message.sent_at)).is_empty();
+                && delivery.stanza_id.is_some();
             let is_archived = !index.entries(delivery.archive, &delivery.message).is_empty();
             if is_archived && index.position(delivery).is_none() && !may_be_uncommitted && !index.may_be_lost(message) {
                 self.report(Anomaly::WrongStanzaId, at, format!("{delivery}"));
