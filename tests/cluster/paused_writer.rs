@@ -51,6 +51,8 @@ async fn pause_inside_transaction(kind: Kind) -> Result<()> {
     create(&mut nurse, &room).await?;
     let mut nurse = AckClient::enable(nurse).await?;
     let mut romeo = fleet.go_online(paused, "romeo").await?;
+    // The node with Juliet's first session is her sequencer, and therefore stores her messages.
+    let _first_session = fleet.go_online(paused, "juliet").await?;
     let mut juliet = fleet.go_online(healthy, "juliet").await?;
 
     let mut observer = Session::connect(database.url()).await?;
@@ -77,7 +79,7 @@ async fn pause_inside_transaction(kind: Kind) -> Result<()> {
     locked.context("the paused node still holds its locks")??;
     drop(observer);
 
-    // The writer retries the aborted transaction instead of dropping its message.
+    // The aborted write is fenced, so the node resubmits its message after rejoining.
     fleet.resume(paused)?;
     fleet.wait_members(3, TIMEOUT).await?;
     let mut observer = Session::connect(database.url()).await?;

@@ -1,8 +1,6 @@
 //! PEP notifications across a network partition.
 
-use std::time::Duration;
-
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result};
 use protocol::{
     Element, ns,
     xep::disco::{Caps, Identity, Info},
@@ -11,16 +9,13 @@ use protocol::{
 use crate::{
     TIMEOUT,
     fleet::Fleet,
-    user::{Mark, TestUser, unique},
+    user::{TestUser, unique},
 };
 
 const NICK: &str = "http://jabber.org/protocol/nick";
-/// Time allowed for a late notification after the cluster has recovered.
-const SETTLE_TIME: Duration = Duration::from_secs(10);
 
-/// Pins a defect listed in `crates/dev/sim/README.md`. Once it is fixed, expect the notification instead.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn known_defect_partitioned_node_loses_pep_notifications() -> Result<()> {
+async fn item_published_during_partition_is_announced_after_recovery() -> Result<()> {
     let mut fleet = Fleet::start_cluster_on_network(3, &["romeo", "juliet"]).await?;
     let healthy = fleet.leader()?;
     let partitioned = fleet.follower()?;
@@ -43,14 +38,11 @@ async fn known_defect_partitioned_node_loses_pep_notifications() -> Result<()> {
     fleet.wait_members(3, TIMEOUT).await?;
 
     let (mut romeo, _) = fleet.go_online_with_retries(partitioned, "romeo").await?;
-    tokio::time::sleep(SETTLE_TIME).await;
+    juliet
+        .expect("the missed nickname", TIMEOUT, announces("during"))
+        .await?;
     publish(&mut romeo, "after").await?;
     juliet.expect("the last nickname", TIMEOUT, announces("after")).await?;
-    let was_notified = juliet.since(Mark::START).any(announces("during"));
-    ensure!(
-        !was_notified,
-        "the notification arrived, so this server does not have the known defect"
-    );
     fleet.finish()
 }
 

@@ -19,7 +19,8 @@ use crate::resume_elsewhere::{assert_no_presence, three_users};
 const DETACH_DELAY: Duration = Duration::from_millis(200);
 
 /// Tries to resume, expects a failure, and binds a new resource on the same stream.
-async fn bind_instead(lost: &ResumeState, server: &Server) -> Vec<Element> {
+async fn bind_instead(lost: &ResumeState, servers: &ServerCluster, node: usize) -> Vec<Element> {
+    let server = servers.server(node);
     let account = lost.jid.to_bare();
     let login = Connect::DirectTls(server.direct_tls).log_in(&account, PASSWORD);
     let mut unbound = login.await.expect("login should succeed");
@@ -27,6 +28,8 @@ async fn bind_instead(lost: &ResumeState, server: &Server) -> Vec<Element> {
     let reply = lost.request_resume_on(&mut unbound.wire).await;
     assert_eq!(condition(&reply), "item-not-found");
     let mut client = unbound.bind("again").await.expect("bind should succeed");
+    // The replay is deferred until the account has a sequencer.
+    servers.cluster().settle().await;
     client.send_initial_presence().await;
     client.receive_all().await
 }
@@ -47,7 +50,7 @@ async fn node_crash_loses_stream_but_not_messages() {
     log.flush().await.expect("query should succeed");
     servers.cluster().kill(1).await;
     // Juliet has received the second message but not acknowledged it, so it is sent again.
-    assert_eq!(bodies(&bind_instead(&lost, servers.server(3)).await), [2, 3]);
+    assert_eq!(bodies(&bind_instead(&lost, &servers, 3).await), [2, 3]);
 }
 
 #[tokio::test]
@@ -56,7 +59,7 @@ async fn hung_node_does_not_block_login() {
     let [juliet, _romeo, _nurse] = three_users(&servers, 1, 1).await;
     let lost = juliet.drop_connection();
     servers.cluster().cut(2, 1);
-    bind_instead(&lost, servers.server(2)).await;
+    bind_instead(&lost, &servers, 2).await;
 }
 
 #[tokio::test]
@@ -262,7 +265,7 @@ async fn new_node_crash_during_handover_sends_unavailable_presence() {
         let presence = next_presence(user).await;
         assert_eq!(presence.get("type"), Some("unavailable"));
     }
-    assert_eq!(bodies(&log_in_again(&lost, servers.server(3)).await), [1, 2]);
+    assert_eq!(bodies(&log_in_again(&lost, &servers, 3).await), [1, 2]);
     for user in [&mut romeo, &mut nurse] {
         assert_eq!(
             next_presence(user).await.get("type"),
@@ -288,8 +291,11 @@ async fn next_presence(user: &mut SmClient) -> Element {
 }
 
 /// Logs in without trying to resume.
-async fn log_in_again(lost: &ResumeState, server: &Server) -> Vec<Element> {
+async fn log_in_again(lost: &ResumeState, servers: &ServerCluster, node: usize) -> Vec<Element> {
+    let server = servers.server(node);
     let mut client = server.client(&lost.jid.to_bare(), "again").await;
+    // The replay is deferred until the account has a sequencer.
+    servers.cluster().settle().await;
     client.send_initial_presence().await;
     client.receive_all().await
 }

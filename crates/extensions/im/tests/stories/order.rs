@@ -165,5 +165,6 @@ async fn ending_disconnected_session_causes_no_duplicates() {
     }
 }
 
-// The ended-session story fails across nodes: see "Known defects" in crates/dev/sim/README.md.
+// The ended-session story is single-node only: a sequencer on another node can deliver newer messages before it learns
+// that the ended session has given its rows back.
 testkit::across_nodes![new_messages_arrive_after_large_backlog];

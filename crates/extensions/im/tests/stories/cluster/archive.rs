@@ -3,7 +3,7 @@
 use protocol::ns;
 use testkit::{test_cluster::ClusterHarness, test_router::Client};
 
-use crate::cluster::offline::romeo_and_juliet;
+use crate::cluster::offline::{romeo_and_juliet, with_remote_sequencer};
 
 const QUERY: &str = "<iq type='set' id='q'><query xmlns='urn:xmpp:mam:2'/></iq>";
 const ENABLE: &str = "<iq type='set' id='c'><enable xmlns='urn:xmpp:carbons:2'/></iq>";
@@ -43,7 +43,7 @@ async fn carbons_client(cluster: &ClusterHarness, node: u64, resource: &str, pri
 
 #[tokio::test]
 async fn query_includes_message_that_peer_is_still_writing() {
-    let (cluster, mut romeo, mut juliet) = romeo_and_juliet(3).await;
+    let (cluster, mut romeo, mut juliet) = with_remote_sequencer(3).await;
     let mut phone = cluster.harness(3).client("juliet@localhost/phone").await;
     for count in 1..=20 {
         romeo
@@ -56,7 +56,7 @@ async fn query_includes_message_that_peer_is_still_writing() {
 
 #[tokio::test]
 async fn query_waits_for_unreachable_peer() {
-    let (cluster, mut romeo, _juliet) = romeo_and_juliet(3).await;
+    let (cluster, mut romeo, _juliet) = with_remote_sequencer(3).await;
     let mut phone = cluster.harness(3).client("juliet@localhost/phone").await;
     romeo
         .sends("<message type='chat' id='1' to='juliet@localhost'><body>hi</body></message>")
@@ -128,7 +128,7 @@ async fn clients_on_all_nodes_get_carbon_of_offline_message() {
 
 #[tokio::test]
 async fn message_and_carbons_share_one_frame() {
-    let (cluster, mut romeo, mut juliet) = romeo_and_juliet(2).await;
+    let (cluster, mut romeo, mut juliet) = with_remote_sequencer(2).await;
     let mut others = [
         carbons_client(&cluster, 2, "one", -1).await,
         carbons_client(&cluster, 2, "two", -1).await,

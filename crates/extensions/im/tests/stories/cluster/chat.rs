@@ -2,6 +2,8 @@
 
 use testkit::test_cluster::ClusterHarness;
 
+use crate::cluster::offline::pin_sequencer;
+
 const HELLO: &str = "<message type='chat' id='1' to='juliet@localhost'><body>hi</body></message>";
 const HELLO_RECEIVED: &str =
     "<message type='chat' id='1' from='romeo@localhost/orchard' to='juliet@localhost'><body>hi</body></message>";
@@ -122,22 +124,28 @@ async fn stranger_iq_reaches_client_only_after_it_has_messaged_them() {
 
 #[tokio::test]
 async fn in_flight_message_is_rerouted_when_client_logs_out() {
-    let cluster = ClusterHarness::open(3).await;
-    let mut romeo = cluster.harness(1).online("romeo@localhost/orchard").await;
-    let juliet = cluster.harness(2).online("juliet@localhost/balcony").await;
-    let mut other = cluster.harness(3).online("juliet@localhost/chamber").await;
-    cluster.settle().await;
-    other.skips();
-    romeo
-        .sends("<message type='chat' id='1' to='juliet@localhost/balcony'><body>hi</body></message>")
-        .await;
-    juliet.leaves().await;
-    cluster.settle().await;
-    let ids: Vec<_> = std::iter::from_fn(|| other.next_stanza())
-        .filter_map(|stanza| stanza.id)
-        .collect();
-    assert_eq!(ids, ["1"]);
-    romeo.receives_nothing();
+    // The frame in flight is either a delivery or a submission.
+    for is_sequencer_remote in [true, false] {
+        let cluster = ClusterHarness::open(3).await;
+        if is_sequencer_remote {
+            pin_sequencer(&cluster, 1).await;
+        }
+        let mut romeo = cluster.harness(1).online("romeo@localhost/orchard").await;
+        let juliet = cluster.harness(2).online("juliet@localhost/balcony").await;
+        let mut other = cluster.harness(3).online("juliet@localhost/chamber").await;
+        cluster.settle().await;
+        other.skips();
+        romeo
+            .sends("<message type='chat' id='1' to='juliet@localhost/balcony'><body>hi</body></message>")
+            .await;
+        juliet.leaves().await;
+        cluster.settle().await;
+        let ids: Vec<_> = std::iter::from_fn(|| other.next_stanza())
+            .filter_map(|stanza| stanza.id)
+            .collect();
+        assert_eq!(ids, ["1"]);
+        romeo.receives_nothing();
+    }
 }
 
 #[tokio::test]

@@ -69,6 +69,8 @@ async fn only_one_of_two_racing_logins_gets_offline_messages() {
                 .harness(other_node)
                 .client(&format!("{name}@localhost/other"))
                 .await;
+            // Without a sequencer, both replays would be deferred instead of racing.
+            cluster.settle().await;
             run_interleaved(
                 &cluster,
                 await_point,

@@ -7,7 +7,7 @@ use std::time::Duration;
 use storage::StoredMessage;
 use testkit::{test_cluster::ClusterHarness, test_router::Client};
 
-use crate::cluster::offline::{disable_archive, ids, numbered, romeo_and_juliet};
+use crate::cluster::offline::{disable_archive, ids, numbered, pin_sequencer, with_remote_sequencer};
 
 #[tokio::test]
 async fn expelled_node_replays_nothing_until_it_rejoins() {
@@ -129,6 +129,7 @@ async fn messages_acked_after_transfer_and_reconnect_are_not_redelivered() {
     for moves_again in [false, true] {
         let cluster = ClusterHarness::open(4).await;
         disable_archive(&cluster);
+        pin_sequencer(&cluster, 1).await;
         let mut romeo = cluster.harness(1).online("romeo@localhost/orchard").await;
         let juliet = cluster.harness(2).online("juliet@localhost/balcony").await;
         romeo.sends(&numbered(1)).await;
@@ -194,7 +195,7 @@ async fn acknowledged_but_not_written() -> (ClusterHarness, Client, Vec<StoredMe
 
 /// Like [`acknowledged_but_not_written`], but stops before Juliet acks the message.
 async fn received_but_not_written() -> (ClusterHarness, Client, Vec<StoredMessage>) {
-    let (cluster, mut romeo, mut juliet) = romeo_and_juliet(2).await;
+    let (cluster, mut romeo, mut juliet) = with_remote_sequencer(2).await;
     // An archived message would stay in the log.
     disable_archive(&cluster);
     romeo.sends(&numbered(1)).await;

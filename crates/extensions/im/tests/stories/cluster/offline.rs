@@ -23,6 +23,25 @@ pub(crate) async fn romeo_and_juliet(nodes: u64) -> (ClusterHarness, Client, Cli
     (cluster, romeo, juliet)
 }
 
+/// Like [`romeo_and_juliet`], but node 1 stores Juliet's messages and forwards them to node 2.
+pub(crate) async fn with_remote_sequencer(nodes: u64) -> (ClusterHarness, Client, Client) {
+    let cluster = ClusterHarness::open(nodes).await;
+    pin_sequencer(&cluster, 1).await;
+    let romeo = romeo(&cluster).await;
+    let mut juliet = cluster.harness(2).online("juliet@localhost/balcony").await;
+    cluster.settle().await;
+    juliet.skips();
+    (cluster, romeo, juliet)
+}
+
+/// Makes `node` Juliet's sequencer by binding her first session there. The session is unavailable, so it receives
+/// nothing, and it stays bound if the client is dropped.
+pub(crate) async fn pin_sequencer(cluster: &ClusterHarness, node: u64) -> Client {
+    let client = cluster.harness(node).client("juliet@localhost/idle").await;
+    cluster.settle().await;
+    client
+}
+
 pub(crate) fn ids(client: &mut Client) -> Vec<String> {
     std::iter::from_fn(|| client.next_stanza())
         .filter_map(|stanza| stanza.id.map(|id| id.to_string()))
@@ -52,7 +71,8 @@ async fn offline_messages_go_to_one_of_two_concurrent_logins() {
 
 #[tokio::test]
 async fn message_in_flight_to_another_node_is_not_redelivered() {
-    let (cluster, mut romeo, mut juliet) = romeo_and_juliet(3).await;
+    let (cluster, mut romeo, mut juliet) = with_remote_sequencer(3).await;
+    cluster.cut(1, 2);
     romeo.sends(HI).await;
     // A second client must not get the message while it is in transit, once it is received, or after it is acked.
     for step in 0..3 {
@@ -60,6 +80,7 @@ async fn message_in_flight_to_another_node_is_not_redelivered() {
         other.sends("<presence/>").await;
         assert!(ids(&mut other).is_empty(), "step {step}");
         other.leaves().await;
+        cluster.heal(1, 2);
         cluster.settle().await;
         if step == 1 {
             assert_eq!(ids(&mut juliet), ["1"]);
@@ -117,8 +138,9 @@ async fn request_to_slow_node_is_retried() {
     romeo.sends(HI).await;
     romeo.leaves().await;
     cluster.settle().await;
-    cluster.cut(3, 2);
     let mut juliet = cluster.harness(3).client("juliet@localhost/chamber").await;
+    cluster.settle().await;
+    cluster.cut(3, 2);
     juliet.sends("<presence/>").await;
     assert!(ids(&mut juliet).is_empty());
     cluster.heal(3, 2);
@@ -177,24 +199,27 @@ pub(crate) fn numbered(number: u32) -> String {
 /// Exceeds the inbox capacity of 4,096 stanzas.
 const MANY: u32 = 5_000;
 
-/// Disables the offline quota on node 1, where Romeo is connected.
+/// Disables the offline quota on all nodes.
 pub(crate) fn remove_quota(cluster: &ClusterHarness) {
-    let harness = cluster.harness(1);
-    let mut settings = Settings::clone(&harness.settings.load());
-    settings.offline.policy = OfflinePolicy::Always;
-    harness.settings.store(settings.into());
+    for harness in cluster.harnesses() {
+        let mut settings = Settings::clone(&harness.settings.load());
+        settings.offline.policy = OfflinePolicy::Always;
+        harness.settings.store(settings.into());
+    }
 }
 
-/// Disables archiving on node 1, so that messages are deleted once they are acked.
+/// Disables archiving on all nodes, so that messages are deleted once they are acked.
 pub(crate) fn disable_archive(cluster: &ClusterHarness) {
-    let harness = cluster.harness(1);
-    let mut settings = Settings::clone(&harness.settings.load());
-    settings.archive.is_enabled = false;
-    harness.settings.store(settings.into());
+    for harness in cluster.harnesses() {
+        let mut settings = Settings::clone(&harness.settings.load());
+        settings.archive.is_enabled = false;
+        harness.settings.store(settings.into());
+    }
 }
 
 /// Returns Juliet's client on node 2, with a backlog of `MANY` unread messages from Romeo on node 1.
 async fn slow_reader(cluster: &ClusterHarness) -> Client {
+    pin_sequencer(cluster, 1).await;
     remove_quota(cluster);
     // Messages from a stranger would overflow the inbox sooner.
     let harness = cluster.harness(1);
@@ -304,7 +329,7 @@ async fn client_that_keeps_up_uses_no_quota() {
     let mut settings = Settings::clone(&harness.settings.load());
     settings.offline.max_messages = QUOTA;
     harness.settings.store(settings.into());
-    harness.account("juliet@localhost").await;
+    pin_sequencer(&cluster, 1).await;
     let mut romeo = romeo(&cluster).await;
     // This offline message forces node 1 to start tracking Juliet's quota.
     romeo.sends(HI).await;
@@ -327,6 +352,7 @@ async fn login_on_another_node_frees_flooded_quota() {
     let mut settings = Settings::clone(&harness.settings.load());
     settings.offline.max_messages = QUOTA;
     harness.settings.store(settings.into());
+    pin_sequencer(&cluster, 1).await;
     let mut romeo = romeo(&cluster).await;
     let mut juliet = cluster.harness(2).client("juliet@localhost/balcony").await;
     for _ in 0..3 * QUOTA {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use testkit::{test_cluster::ClusterHarness, test_router::Client};
 
-use crate::cluster::offline::{ids, numbered, remove_quota, romeo, romeo_and_juliet};
+use crate::cluster::offline::{ids, numbered, pin_sequencer, remove_quota, romeo, romeo_and_juliet};
 
 /// Builds a numbered message to Juliet's bare JID.
 fn to_juliet(number: usize) -> String {
@@ -16,7 +16,7 @@ fn numbers(last: usize) -> Vec<String> {
 }
 
 /// Runs the cluster until the client has received `count` messages, and returns their IDs.
-async fn receives(cluster: &ClusterHarness, client: &mut Client, count: usize) -> Vec<String> {
+pub(crate) async fn receives(cluster: &ClusterHarness, client: &mut Client, count: usize) -> Vec<String> {
     let mut received = ids(client);
     while received.len() < count {
         cluster.settle().await;
@@ -28,30 +28,35 @@ async fn receives(cluster: &ClusterHarness, client: &mut Client, count: usize) -
 #[tokio::test]
 async fn new_messages_from_another_node_come_after_all_stored_ones() {
     const STORED: usize = 450;
-    let cluster = ClusterHarness::open(2).await;
-    remove_quota(&cluster);
-    let mut romeo = romeo(&cluster).await;
-    cluster.harness(1).account("juliet@localhost").await;
-    for number in 1..=STORED {
-        romeo.sends(&to_juliet(number)).await;
-    }
-    cluster.settle().await;
-    let mut juliet = cluster.harness(2).client("juliet@localhost/balcony").await;
-    juliet.sends("<presence/>").await;
-    let mut received = ids(&mut juliet);
-    let mut sent = STORED;
-    while received.len() < STORED {
-        for _ in 0..20 {
-            sent += 1;
-            romeo.sends(&to_juliet(sent)).await;
+    for is_sequencer_remote in [false, true] {
+        let cluster = ClusterHarness::open(2).await;
+        remove_quota(&cluster);
+        if is_sequencer_remote {
+            pin_sequencer(&cluster, 1).await;
         }
-        juliet.acknowledges();
+        let mut romeo = romeo(&cluster).await;
+        cluster.harness(1).account("juliet@localhost").await;
+        for number in 1..=STORED {
+            romeo.sends(&to_juliet(number)).await;
+        }
         cluster.settle().await;
-        received.extend(ids(&mut juliet));
+        let mut juliet = cluster.harness(2).client("juliet@localhost/balcony").await;
+        juliet.sends("<presence/>").await;
+        let mut received = ids(&mut juliet);
+        let mut sent = STORED;
+        while received.len() < STORED {
+            for _ in 0..20 {
+                sent += 1;
+                romeo.sends(&to_juliet(sent)).await;
+            }
+            juliet.acknowledges();
+            cluster.settle().await;
+            received.extend(ids(&mut juliet));
+        }
+        let remaining = sent - received.len();
+        received.extend(receives(&cluster, &mut juliet, remaining).await);
+        assert_eq!(received, numbers(sent), "remote sequencer: {is_sequencer_remote}");
     }
-    let remaining = sent - received.len();
-    received.extend(receives(&cluster, &mut juliet, remaining).await);
-    assert_eq!(received, numbers(sent));
 }
 
 #[tokio::test]

@@ -7,7 +7,10 @@ use std::time::Duration;
 use router::SessionEntry;
 use testkit::{test_cluster::ClusterHarness, test_router::jid};
 
-use crate::cluster::offline::{ids, numbered, romeo_and_juliet};
+use crate::cluster::{
+    offline::{ids, numbered, pin_sequencer, romeo_and_juliet, with_remote_sequencer},
+    order::receives,
+};
 
 #[tokio::test]
 async fn messages_stored_during_absence_arrive_before_new_ones() {
@@ -35,7 +38,7 @@ async fn messages_stored_during_absence_arrive_before_new_ones() {
 #[tokio::test]
 async fn new_messages_are_not_delayed_when_backlog_fills_page() {
     for stored in [199, 200, 201, 400] {
-        let (cluster, mut romeo, mut juliet) = romeo_and_juliet(2).await;
+        let (cluster, mut romeo, mut juliet) = with_remote_sequencer(2).await;
         cluster.leave(2).await;
         for number in 1..=stored {
             romeo.sends(&numbered(number)).await;
@@ -61,7 +64,7 @@ async fn new_messages_are_not_delayed_when_backlog_fills_page() {
 
 #[tokio::test]
 async fn messages_sent_before_absence_precede_those_stored_during_it() {
-    let (cluster, mut romeo, mut juliet) = romeo_and_juliet(2).await;
+    let (cluster, mut romeo, mut juliet) = with_remote_sequencer(2).await;
     cluster.expel(2).await;
     romeo.sends(&numbered(1)).await;
     cluster.time_out_requests(1, u32::MAX);
@@ -78,15 +81,15 @@ async fn messages_sent_before_absence_precede_those_stored_during_it() {
     cluster.time_out_requests(1, 0);
     cluster.join(2).await;
     romeo.sends(&numbered(4)).await;
-    cluster.settle().await;
-    assert_eq!(ids(&mut juliet), ["1", "2", "3", "4"]);
+    // `settle` does not wait for a gap fill that is being retried.
+    assert_eq!(receives(&cluster, &mut juliet, 4).await, ["1", "2", "3", "4"]);
 }
 
 #[tokio::test]
 async fn unreadable_backlog_does_not_block_new_messages_forever() {
     let cluster = ClusterHarness::open(2).await;
     let mut romeo = cluster.harness(1).online("romeo@localhost/orchard").await;
-    cluster.harness(2).account("juliet@localhost").await;
+    pin_sequencer(&cluster, 1).await;
     romeo.sends(&numbered(1)).await;
     cluster.cut(2, 1);
     let mut juliet = cluster.harness(2).online("juliet@localhost/balcony").await;
@@ -130,7 +133,7 @@ async fn stored_messages_arrive_when_node_rejoins_with_its_sessions() {
 
 #[tokio::test]
 async fn messages_stored_during_rejoin_trigger_another_replay() {
-    let (cluster, mut romeo, mut juliet) = romeo_and_juliet(2).await;
+    let (cluster, mut romeo, mut juliet) = with_remote_sequencer(2).await;
     cluster.expel(2).await;
     // Node 2 has already checked for stored messages, but node 1 does not yet know that it has rejoined.
     cluster.join(2).await;
@@ -151,7 +154,7 @@ async fn messages_stored_during_rejoin_trigger_another_replay() {
 
 #[tokio::test]
 async fn stored_messages_do_not_overtake_those_in_transit() {
-    let (cluster, mut romeo, mut juliet) = romeo_and_juliet(3).await;
+    let (cluster, mut romeo, mut juliet) = with_remote_sequencer(3).await;
     cluster.cut(1, 2);
     romeo.sends(&numbered(1)).await;
     let router = &cluster.harness(1).router;

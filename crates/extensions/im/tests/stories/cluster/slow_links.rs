@@ -2,12 +2,15 @@
 
 use testkit::test_cluster::ClusterHarness;
 
+use crate::cluster::offline::pin_sequencer;
+
 const ENABLE_CARBONS: &str = "<iq type='set' id='c'><enable xmlns='urn:xmpp:carbons:2'/></iq>";
 const TO_ROMEO: &str = "<message type='chat' to='romeo@localhost'><body>ho</body></message>";
 
 #[tokio::test]
 async fn ack_burst_leaves_link_capacity_for_carbon() {
     let cluster = ClusterHarness::open(2).await;
+    pin_sequencer(&cluster, 1).await;
     let mut romeo = cluster.harness(1).online("romeo@localhost/orchard").await;
     let mut juliet = cluster.harness(2).online("juliet@localhost/balcony").await;
     for _ in 0..200 {

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use crate::cluster::offline::{ids, numbered, romeo_and_juliet};
+use crate::cluster::offline::{ids, numbered, romeo_and_juliet, with_remote_sequencer};
 
 #[tokio::test]
 async fn row_that_moves_to_its_writer_is_released_on_every_node() {
     for moves in [vec![(2, 1)], vec![(2, 3), (3, 1)]] {
-        let (cluster, mut romeo, mut juliet) = romeo_and_juliet(3).await;
+        let (cluster, mut romeo, mut juliet) = with_remote_sequencer(3).await;
         romeo.sends(&numbered(1)).await;
         cluster.settle().await;
         for &(from, to) in &moves {
