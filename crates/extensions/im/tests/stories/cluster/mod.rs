@@ -15,6 +15,7 @@ mod push;
 mod rejoin;
 mod remote_servers;
 mod resync;
+mod sequencer;
 mod server_requests;
 mod services;
 mod session_end;

@@ -1,0 +1,249 @@
+//! An account's messages have one order, without gaps or duplicates, even if its sequencer changes or fails.
+
+use std::time::Duration;
+
+use im::{OfflinePolicy, Settings};
+use protocol::{
+    Condition, StanzaError, ns,
+    xep::carbons::{Carbon, unwrap_carbon},
+};
+use testkit::{test_cluster::ClusterHarness, test_router::Client};
+use tokio::time::timeout;
+
+use crate::cluster::offline::{pin_sequencer, romeo};
+
+const JULIET: &str = "juliet@localhost";
+const ROMEO: &str = "romeo@localhost";
+/// Turns a hang into a failure.
+const DEADLINE: Duration = Duration::from_secs(30);
+/// Limits each wait for the cluster, which never settles while commits are blocked.
+const SETTLE_TIMEOUT: Duration = Duration::from_millis(200);
+
+#[derive(Debug, Clone, Copy)]
+enum Failure {
+    SequencerKilled,
+    DeviceNodeExpelled,
+}
+
+#[tokio::test]
+async fn devices_see_archive_order_despite_cut_link() {
+    for sequencer in 1..=3 {
+        let cluster = ClusterHarness::open(3).await;
+        pin_sequencer(&cluster, sequencer).await;
+        let mut phone = device(&cluster, 1, "phone").await;
+        let mut desk = device(&cluster, 2, "desk").await;
+        let mut romeo = romeo(&cluster).await;
+        let mut nurse = cluster.harness(2).online("nurse@localhost/kitchen").await;
+
+        cluster.cut(2, 1);
+        nurse.sends(&chat(JULIET, 1)).await;
+        cluster.settle().await;
+        romeo.sends(&chat(JULIET, 2)).await;
+        cluster.settle().await;
+        cluster.heal(2, 1);
+        cluster.settle().await;
+
+        let on_phone = messages(&mut phone);
+        assert_eq!(on_phone.len(), 2, "sequencer {sequencer}");
+        assert_eq!(messages(&mut desk), on_phone, "sequencer {sequencer}");
+        assert_eq!(archive(&mut desk).await, on_phone, "sequencer {sequencer}");
+    }
+}
+
+#[tokio::test]
+async fn gap_is_filled_before_newer_messages() {
+    for failure in [Failure::SequencerKilled, Failure::DeviceNodeExpelled] {
+        for direction in [Carbon::Received, Carbon::Sent] {
+            let case = format!("{failure:?}, {direction:?}");
+            let cluster = ClusterHarness::open(3).await;
+            pin_sequencer(&cluster, 3).await;
+            let mut desk = device(&cluster, 1, "desk").await;
+            let mut phone = device(&cluster, 2, "phone").await;
+            let mut romeo = romeo(&cluster).await;
+            let mut send = async |number: u32| {
+                match direction {
+                    Carbon::Received => romeo.sends(&chat(JULIET, number)).await,
+                    Carbon::Sent => desk.sends(&chat(ROMEO, number)).await,
+                }
+                cluster.settle().await;
+                // The ack takes the message out of the offline queue, so only the archive can fill the gap.
+                desk.skips();
+                desk.acknowledges();
+                cluster.settle().await;
+            };
+
+            send(1).await;
+            cluster.cut(3, 2);
+            send(2).await;
+            send(3).await;
+            assert_eq!(messages(&mut phone), ["1"], "{case}");
+
+            match failure {
+                Failure::SequencerKilled => cluster.kill(3).await,
+                Failure::DeviceNodeExpelled => {
+                    cluster.expel(2).await;
+                    cluster.heal(3, 2);
+                    cluster.join(2).await;
+                }
+            }
+            send(4).await;
+
+            assert_eq!(
+                wait_for_messages(&cluster, &mut phone, 3).await,
+                ["2", "3", "4"],
+                "{case}"
+            );
+            cluster.settle().await;
+            assert_eq!(messages(&mut phone), [""; 0], "{case}");
+            assert_eq!(phone.close_error(), None, "{case}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn message_whose_confirmation_is_lost_is_stored_once_and_acknowledged() {
+    let (cluster, mut romeo, mut phone) = stored_but_unconfirmed().await;
+    cluster.kill(3).await;
+    cluster.settle().await;
+
+    assert_eq!(romeo.handled(), 1);
+    romeo.receives_nothing();
+    assert_eq!(messages(&mut phone), [""; 0]);
+    assert_eq!(archive(&mut phone).await, ["1"]);
+    assert_eq!(archive(&mut romeo).await, ["1"]);
+}
+
+#[tokio::test]
+async fn identical_messages_both_survive_resubmission() {
+    for is_second_stored in [false, true] {
+        let case = format!("second message stored: {is_second_stored}");
+        let (cluster, mut romeo, mut phone) = stored_but_unconfirmed().await;
+        if !is_second_stored {
+            cluster.cut(1, 3);
+        }
+        romeo.sends(&chat(JULIET, 1)).await;
+        cluster.settle().await;
+        cluster.kill(3).await;
+        cluster.settle().await;
+
+        assert_eq!(romeo.handled(), 2, "{case}");
+        assert_eq!(messages(&mut phone), ["1"], "{case}");
+        assert_eq!(archive(&mut phone).await, ["1", "1"], "{case}");
+    }
+}
+
+#[tokio::test]
+async fn chat_continues_across_handover_while_commits_are_blocked() {
+    let cluster = ClusterHarness::open(3).await;
+    let first_session = pin_sequencer(&cluster, 3).await;
+    let mut phone = device(&cluster, 2, "phone").await;
+    let mut romeo = romeo(&cluster).await;
+    romeo.sends(&chat(JULIET, 1)).await;
+    cluster.settle().await;
+
+    let outage = async {
+        romeo.sends(&chat(JULIET, 2)).await;
+        assert_eq!(wait_for_messages(&cluster, &mut phone, 2).await, ["1", "2"]);
+
+        // This submission reaches node 3 after it has released the lock.
+        romeo.sends(&chat(JULIET, 3)).await;
+        first_session.leaves().await;
+        assert_eq!(wait_for_messages(&cluster, &mut phone, 1).await, ["3"]);
+        assert_eq!(romeo.handled(), 1, "uncommitted messages must not be acknowledged");
+    };
+    cluster.without_commits(Box::pin(outage)).await;
+    cluster.settle().await;
+
+    assert_eq!(romeo.handled(), 3);
+    assert_eq!(messages(&mut phone), [""; 0]);
+    assert_eq!(archive(&mut phone).await, ["1", "2", "3"]);
+}
+
+#[tokio::test]
+async fn bounce_from_remote_sequencer_reaches_sender() {
+    let cluster = ClusterHarness::open(2).await;
+    pin_sequencer(&cluster, 2).await;
+    let harness = cluster.harness(2);
+    let mut settings = Settings::clone(&harness.settings.load());
+    settings.offline.policy = OfflinePolicy::Bounce;
+    harness.settings.store(settings.into());
+    let mut romeo = romeo(&cluster).await;
+
+    romeo.sends(&chat(JULIET, 1)).await;
+    romeo.receives_nothing();
+    cluster.settle().await;
+
+    let bounce = romeo.next_stanza().expect("the message should bounce");
+    let error = StanzaError::from_stanza(&bounce).expect("a bounce has an error");
+    assert_eq!(bounce.id.as_deref(), Some("1"));
+    assert_eq!(error.condition, Condition::ServiceUnavailable);
+    assert_eq!(romeo.handled(), 1);
+    romeo.receives_nothing();
+}
+
+/// Has node 3 store and deliver a message without its confirmation reaching Romeo's node. Also returns Romeo and
+/// Juliet's phone.
+async fn stored_but_unconfirmed() -> (ClusterHarness, Client, Client) {
+    let cluster = ClusterHarness::open(3).await;
+    pin_sequencer(&cluster, 3).await;
+    let mut phone = device(&cluster, 2, "phone").await;
+    let mut romeo = romeo(&cluster).await;
+
+    cluster.cut(3, 1);
+    romeo.sends(&chat(JULIET, 1)).await;
+    cluster.settle().await;
+    assert_eq!(messages(&mut phone), ["1"]);
+    assert_eq!(romeo.handled(), 0);
+    (cluster, romeo, phone)
+}
+
+/// Connects one of Juliet's devices, with carbons enabled.
+async fn device(cluster: &ClusterHarness, node: u64, resource: &str) -> Client {
+    let mut client = cluster.harness(node).online(&format!("{JULIET}/{resource}")).await;
+    client
+        .sends("<iq type='set' id='c'><enable xmlns='urn:xmpp:carbons:2'/></iq>")
+        .await;
+    cluster.settle().await;
+    client
+}
+
+fn chat(to: &str, number: u32) -> String {
+    format!("<message type='chat' id='{number}' to='{to}'><body>{number}</body></message>")
+}
+
+/// Runs the cluster until the client has `count` messages or the deadline passes, and returns their IDs.
+async fn wait_for_messages(cluster: &ClusterHarness, client: &mut Client, count: usize) -> Vec<String> {
+    let mut received = messages(client);
+    let arrival = async {
+        while received.len() < count {
+            let _ = timeout(SETTLE_TIMEOUT, cluster.settle()).await;
+            received.extend(messages(client));
+        }
+    };
+    let _ = timeout(DEADLINE, arrival).await;
+    received
+}
+
+/// Drains the client's stanzas and returns the IDs of its messages, including those inside carbons.
+fn messages(client: &mut Client) -> Vec<String> {
+    std::iter::from_fn(|| client.next_stanza())
+        .filter(|stanza| stanza.kind.name() == "message")
+        .map(|stanza| unwrap_carbon(&stanza).map_or(stanza, |(_, message)| message))
+        .filter_map(|message| message.id.map(|id| id.to_string()))
+        .collect()
+}
+
+/// Returns the IDs of the messages in the client's archive, in order.
+async fn archive(client: &mut Client) -> Vec<String> {
+    client
+        .sends("<iq type='set' id='q'><query xmlns='urn:xmpp:mam:2'/></iq>")
+        .await;
+    std::iter::from_fn(|| client.next_stanza())
+        .filter_map(|stanza| {
+            let result = stanza.find("result", ns::MAM)?.to_element();
+            let forwarded = result.elements().next()?;
+            let message = forwarded.elements().find(|child| child.name == "message")?;
+            message.get("id").map(str::to_owned)
+        })
+        .collect()
+}
