@@ -144,6 +144,11 @@ impl Fault {
         self.stops_database() || matches!(self, Self::Isolation(_) | Self::DatabasePartition(_))
     }
 
+    /// Returns whether this fault can keep a serving node from committing messages.
+    pub(crate) fn blocks_writes(self) -> bool {
+        self.stops_database() || matches!(self, Self::DatabasePartition(_) | Self::DatabaseFull)
+    }
+
     /// Returns whether no node can reach the database during this fault.
     pub(crate) fn stops_database(self) -> bool {
         matches!(

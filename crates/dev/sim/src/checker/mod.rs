@@ -21,6 +21,9 @@ use crate::{
 };
 use index::Index;
 
+/// Time allowed between a login and the processing of its initial presence.
+const LOGIN_TIME: Duration = Duration::from_secs(5);
+
 /// Returns all violations in the history of a finished run, in chronological order.
 #[must_use]
 pub fn check(history: &History) -> Vec<Violation> {
@@ -302,9 +305,14 @@ impl Checker<'_> {
         let mut seen = BTreeSet::new();
         // Per session and archive: the highest position received from each sending device.
         let mut sessions = BTreeMap::<_, BTreeMap<_, usize>>::new();
+        let mut logins = BTreeMap::new();
+        // Devices whose sessions have received nothing but carbons, and so may not be available yet.
+        let mut starting = BTreeSet::new();
         for (at, event) in index.events {
             if let Event::LoggedIn(device, _) = event {
                 sessions.retain(|(receiver, _), _| receiver != device);
+                logins.insert(*device, *at);
+                starting.insert(*device);
             }
             let Event::Received(delivery) = event else { continue };
             if !seen.insert((delivery.device, &delivery.message)) || delivery.path == DeliveryPath::CatchUp {
@@ -315,6 +323,22 @@ impl Checker<'_> {
             };
 
             let highest = sessions.entry((delivery.device, delivery.archive)).or_default();
+            if matches!(delivery.archive, Entity::User(_)) && delivery.path != DeliveryPath::Carbon {
+                let is_first = starting.remove(&delivery.device);
+                let is_offline_message = delivery.path == DeliveryPath::Delayed
+                    && logins
+                        .get(&delivery.device)
+                        .is_some_and(|login| message.sent_at < *login + LOGIN_TIME);
+                // XEP-0160 delivers offline messages at initial presence, whereas carbons start as soon as they are enabled.
+                if is_offline_message && is_first {
+                    highest.clear();
+                }
+                // Chat continues after a login while the offline messages cannot be read.
+                if is_offline_message && index.recent_faults(*at).into_iter().any(Fault::blocks_writes) {
+                    continue;
+                }
+            }
+
             let is_overtaken = highest.values().any(|other| *other > position);
             let from_same_device = highest.entry(message.from).or_default();
             *from_same_device = position.max(*from_same_device);

@@ -180,6 +180,26 @@ fn session_must_receive_new_messages_in_archive_order() {
 }
 
 #[test]
+fn offline_message_may_be_overtaken_only_after_login_without_database() {
+    let live = delivery("a", phone(Bob), TO_BOB);
+    let delayed = Delivery {
+        path: DeliveryPath::Delayed,
+        ..live.clone()
+    };
+    let late = Script::one_message(TO_BOB)
+        .message(12, "b", Alice, TO_BOB)
+        .without(&Event::Received(live))
+        .at(20, Event::Received(delayed));
+    late.clone()
+        .fault(Fault::DatabaseFull, 11, 19)
+        .expect(&[ReorderedMessages]);
+    late.at(11, Event::LoggedIn(phone(Bob), 1))
+        .expect(&[ReorderedMessages])
+        .fault(Fault::DatabaseFull, 11, 19)
+        .expect(&[]);
+}
+
+#[test]
 fn second_archive_entry_or_event_is_duplicate() {
     for duplicate in [archived("a", TO_BOB, "other"), emitted("a", "other")] {
         Script::one_message(TO_BOB)
