@@ -225,6 +225,15 @@ impl RoomBuffer {
     }
 }
 
+/// Returns a message's position in its room's order, if the room is local.
+fn local_stanza_id(router: &Router, message: &Stanza) -> Option<LogId> {
+    let from = message
+        .from
+        .as_ref()
+        .filter(|from| router.trust_policy().is_relay(from))?;
+    StanzaId::find(message, &from.to_bare())?.id.parse().ok()
+}
+
 fn is_from(message: &Stanza, room: &Jid) -> bool {
     (message.from.as_ref()).is_some_and(|from| from.bare_str() == room.bare_str())
 }
@@ -297,7 +306,9 @@ impl RoomTracker {
             .unwrap_or_default()
             .into_iter();
         let waiting = buffered.filter_map(|(id, bytes)| Some((id, Stanza::parse(&bytes).ok()?)));
-        let waiting = waiting.collect();
+        let mut waiting: Vec<_> = waiting.collect();
+        // An expelled node may have buffered its messages after the node that adopted the session.
+        waiting.sort_by_cached_key(|(id, message)| local_stanza_id(router, message).unwrap_or(*id));
         {
             let replay = &mut hibernation_state(session).lock().replay;
             (replay.load_state, replay.pending_messages) = (LoadState::Done, waiting);
