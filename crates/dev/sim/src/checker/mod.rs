@@ -323,12 +323,19 @@ impl Checker<'_> {
             };
 
             let highest = sessions.entry((delivery.device, delivery.archive)).or_default();
+            let is_offline_message = delivery.path == DeliveryPath::Delayed
+                && logins
+                    .get(&delivery.device)
+                    .is_some_and(|login| message.sent_at < *login + LOGIN_TIME);
+            // Room messages that were buffered for a device's previous session are part of its catch-up.
+            if is_offline_message
+                && matches!(delivery.archive, Entity::Room(_))
+                && message.sent_at < logins[&delivery.device]
+            {
+                continue;
+            }
             if matches!(delivery.archive, Entity::User(_)) && delivery.path != DeliveryPath::Carbon {
                 let is_first = starting.remove(&delivery.device);
-                let is_offline_message = delivery.path == DeliveryPath::Delayed
-                    && logins
-                        .get(&delivery.device)
-                        .is_some_and(|login| message.sent_at < *login + LOGIN_TIME);
                 // XEP-0160 delivers offline messages at initial presence, whereas carbons start as soon as they are enabled.
                 if is_offline_message && is_first {
                     highest.clear();
@@ -362,7 +369,13 @@ impl Checker<'_> {
                 .into_iter()
                 .map(|archive| index.entries(archive, id).len());
             let copies = copies.max().unwrap_or_default();
-            let events = message.event_ids.len();
+            // A resend to a recreated account is a new message.
+            let in_flight = message.sent_at..message.acknowledged_at.unwrap_or(Duration::MAX);
+            let has_new_recipient = message.is_resent && index.is_recreated(message.to, in_flight);
+            let events = message
+                .event_ids
+                .len()
+                .min(if has_new_recipient { 1 } else { usize::MAX });
             let anomaly = match (copies, events) {
                 (2.., _) | (_, 2..) if message.is_resent => Anomaly::DuplicatedResend,
                 (2.., _) | (_, 2..) => Anomaly::DuplicatedMessage,
