@@ -120,7 +120,7 @@ async fn process_changes(engine: &Arc<Engine>, cx: &Context, session: &Arc<Sessi
         let (done_tx, done_rx) = oneshot::channel::<()>();
         // Spawn through the context so that shutdown waits for the send.
         cx.spawn(async move {
-            last_items::send_visible(&engine, &context, &session, &names, change.is_initial_presence).await;
+            last_items::send_visible(&engine, &context, &session, &names, change.is_initial_presence, None).await;
             drop(done_tx);
         });
         // Limit each session to one database query at a time.

@@ -50,18 +50,21 @@ struct Client<'a> {
     names: &'a [String],
     /// Whether this is the client's initial presence, in which case its subscriptions are included.
     is_initial_presence: bool,
+    /// Skips the items published before this Unix time, in seconds.
+    since: Option<i64>,
 }
 
-/// Sends last items to a session that has just become available.
-pub(crate) async fn send_to_session(engine: &Arc<Engine>, cx: &Context, session: &Arc<Session>) {
+/// Sends last items to an available session. Items published before the Unix time `since` are skipped, unless the
+/// client's interests are still unknown.
+pub(crate) async fn send_to_session(engine: &Arc<Engine>, cx: &Context, session: &Arc<Session>, since: Option<i64>) {
     if session.account.is_anonymous {
         return;
     }
     let Some(capabilities) = session.presence().as_deref().and_then(Capabilities::from_presence) else {
-        return send_visible(engine, cx, session, &[], true).await;
+        return send_visible(engine, cx, session, &[], true, since).await;
     };
     if let Some(interests) = engine.clients.interests(&session.jid, &capabilities) {
-        return send_visible(engine, cx, session, interests.names(), true).await;
+        return send_visible(engine, cx, session, interests.names(), true, since).await;
     }
     session.add_cost(CAPS_CHANGE_COST);
     // Query the client in the background, since its response can only be processed after this presence.
@@ -148,6 +151,7 @@ async fn send_from_new_contacts(engine: &Arc<Engine>, cx: &Context, change: &Sha
         jid: &session.jid,
         names: interests.names(),
         is_initial_presence: false,
+        since: None,
     };
     let mut items = load(engine, cx, owners, client).await;
     items.retain(|item| contacts.contains(&item.from));
@@ -229,6 +233,7 @@ async fn send_from_owner(engine: &Arc<Engine>, cx: &Context, owner: &Jid, accoun
                 jid: &session.jid,
                 names: interests.names(),
                 is_initial_presence: false,
+                since: None,
             };
             send(engine, cx, LastItemOwners::One(owner.as_str()), client).await;
         }
@@ -262,6 +267,7 @@ pub(crate) fn send_to_remote(
                     jid: &recipient,
                     names: interests.names(),
                     is_initial_presence: false,
+                    since: None,
                 };
                 send(&task_engine, &cx, LastItemOwners::One(account.as_str()), client).await;
             }
@@ -276,6 +282,7 @@ pub(crate) async fn send_visible(
     session: &Session,
     names: &[String],
     is_initial_presence: bool,
+    since: Option<i64>,
 ) {
     let account = &session.account;
     let groups = cx.sharing().visible_groups(&account.jid);
@@ -283,11 +290,12 @@ pub(crate) async fn send_visible(
         jid: &session.jid,
         names,
         is_initial_presence,
+        since,
     };
     send(engine, cx, LastItemOwners::VisibleTo(account.id, &groups), client).await;
     if cx.session_node(&session.jid).is_some_and(|node| node != cx.node()) {
         // The items may have been overtaken by notifications on the session's new node.
-        send_again(cx, &session.jid);
+        send_again(cx, &session.jid, since.map_or(Gap::LastItems, Gap::LastItemsSince));
     }
     if names.iter().any(|name| name == ns::LEGACY_BOOKMARKS)
         && let Some(message) = legacy::last_bookmarks(cx, account).await
@@ -298,6 +306,7 @@ pub(crate) async fn send_visible(
 
 async fn send(engine: &Arc<Engine>, cx: &Context, owners: LastItemOwners<'_>, client: Client<'_>) {
     let to = client.jid;
+    let racing_items = Gap::recent_items(cx, Duration::ZERO);
     let position = engine.recent_notifications.position();
     let items = load(engine, cx, owners, client).await;
     let keys: Vec<u64> = items
@@ -306,7 +315,7 @@ async fn send(engine: &Arc<Engine>, cx: &Context, owners: LastItemOwners<'_>, cl
         .collect();
     deliver(engine, cx, to, items).await;
     if engine.recent_notifications.includes_since(position, &keys) {
-        send_again(cx, to);
+        send_again(cx, to, racing_items);
     }
 }
 
@@ -325,7 +334,7 @@ async fn load(engine: &Arc<Engine>, cx: &Context, owners: LastItemOwners<'_>, cl
         Err(error) => {
             tracing::warn!(target: "pubsub", %error, "failed to load last items");
             if error.is_transient() {
-                send_again(cx, client.jid);
+                send_again(cx, client.jid, client.since.map_or(Gap::LastItems, Gap::LastItemsSince));
             }
             return Vec::new();
         }
@@ -345,9 +354,9 @@ async fn load(engine: &Arc<Engine>, cx: &Context, owners: LastItemOwners<'_>, cl
 }
 
 /// Makes the resync send a local client its last items again.
-fn send_again(cx: &Context, client: &Jid) {
+fn send_again(cx: &Context, client: &Jid, gap: Gap) {
     if cx.is_bound(client) {
-        cx.resync().gaps.add(client, [Gap::LastItems]);
+        cx.resync().gaps.add(client, [gap]);
     }
 }
 
@@ -448,7 +457,7 @@ impl OutgoingItem {
                 Err(error) => {
                     tracing::warn!(target: "pubsub", %error, "failed to load last item");
                     if error.is_transient() {
-                        send_again(cx, client);
+                        send_again(cx, client, Gap::LastItems);
                     }
                     return;
                 }
@@ -481,6 +490,9 @@ fn select_item(
     let is_interested = owner.local().is_some() && client.names.iter().any(|name| name == node.name());
     let should_send = node.config.delivers_notifications
         && node.config.last_item == LastItem::OnSubscriptionAndPresence
+        && client
+            .since
+            .is_none_or(|since| last.item.published_at.as_second() >= since)
         && (has_subscribed || is_interested)
         && node.entity(bare_jid).check(Action::Read, &node.config, &roster).is_ok();
 

@@ -464,7 +464,7 @@ impl Feature for Pubsub {
     }
 
     async fn session_available(&self, cx: &Context, session: &Arc<Session>) {
-        last_items::send_to_session(&self.engine, cx, session).await;
+        last_items::send_to_session(&self.engine, cx, session, None).await;
     }
 
     fn gaps_for(&self, _notice: &Stanza) -> Vec<Gap> {
@@ -472,8 +472,13 @@ impl Feature for Pubsub {
     }
 
     async fn fill_gap(&self, cx: &Context, session: &Arc<Session>, gap: &Gap) {
-        if *gap == Gap::LastItems && session.priority().is_some() {
-            last_items::send_to_session(&self.engine, cx, session).await;
+        let since = match gap {
+            Gap::LastItems => None,
+            Gap::LastItemsSince(since) => Some(*since),
+            _ => return,
+        };
+        if session.priority().is_some() {
+            last_items::send_to_session(&self.engine, cx, session, since).await;
         }
     }
 

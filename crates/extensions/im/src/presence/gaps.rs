@@ -17,7 +17,7 @@ pub(super) async fn fill(cx: &Context, session: &Session, gap: &Gap) {
     let address = match gap {
         Gap::Unknown => return exchange_all(cx, session).await,
         Gap::Resources(jid) | Gap::Departure(jid) | Gap::Presence(jid) | Gap::Probe(jid) | Gap::Hide(jid) => jid,
-        Gap::RosterItem(_) | Gap::BlocklistItem(_) | Gap::LastItems => return,
+        Gap::RosterItem(_) | Gap::BlocklistItem(_) | Gap::LastItems | Gap::LastItemsSince(_) => return,
     };
     let Ok(jid) = address.parse::<Jid>() else { return };
 

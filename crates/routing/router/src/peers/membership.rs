@@ -71,7 +71,7 @@ impl Router {
     pub async fn on_node_gone(self: &Arc<Self>, node: u64, undelivered: Vec<Bytes>, silence: Duration) {
         // Stop trusting cached logins, because the peer may have changed a password without notifying the other nodes.
         self.storage().accounts().mark_login_cache_stale();
-        self.resync.resend_last_items(&self.context());
+        self.resync.resend_recent_items(&self.context(), silence);
         self.forwarder.retry_undelivered_acks(node, &undelivered);
         let lost = self.cluster_state().remote_sessions.take(|entry| entry.node == node);
         self.sequencer.on_node_gone(self, node, GapRisk::after(silence));

@@ -7,6 +7,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     mem::take,
     sync::Arc,
+    time::Duration,
 };
 
 use parking_lot::Mutex;
@@ -17,6 +18,8 @@ use crate::{Context, Session, database_timeout::with_database_timeout, peers::fr
 
 /// Maximum number of gaps per session, which is well above the number of contacts that an account can have online.
 const MAX_GAPS: usize = 100_000;
+/// How much older than a lost notification its item may appear, due to slow commits, stalled links and clock skew.
+const PUBLISH_MARGIN: Duration = Duration::from_secs(1000);
 
 /// State that a session may have missed. Gaps are filled in the order of these variants.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -39,6 +42,22 @@ pub enum Gap {
     Hide(String),
     /// PEP last items.
     LastItems,
+    /// PEP last items published since this Unix time, in seconds. Peers are sent [`Gap::LastItems`] instead.
+    #[serde(skip)]
+    LastItemsSince(i64),
+}
+
+impl Gap {
+    /// Returns the gap of a session that may have missed the PEP notifications of the last `period`.
+    #[must_use]
+    pub fn recent_items(cx: &Context, period: Duration) -> Self {
+        let age = period.saturating_add(PUBLISH_MARGIN).as_secs();
+        Self::LastItemsSince(cx.storage().now().as_second().saturating_sub_unsigned(age))
+    }
+
+    fn is_last_items(&self) -> bool {
+        matches!(self, Self::LastItems | Self::LastItemsSince(_))
+    }
 }
 
 /// The unfilled gaps of each full JID.
@@ -88,6 +107,7 @@ impl Gaps {
                 self.fill(cx, &session, gaps).await;
             } else if let Some(entry) = cluster_state.remote_sessions.find(&jid) {
                 for gap in gaps {
+                    let gap = if gap.is_last_items() { Gap::LastItems } else { gap };
                     cluster_state.send(entry.node, &Frame::Gap { session: &address, gap });
                 }
             }
@@ -99,6 +119,10 @@ impl Gaps {
             gaps.extend(session.account.push_ledger.recent());
             gaps.insert(Gap::LastItems);
         }
+
+        // The first gap in last items covers the ones that sort after it.
+        let widest = gaps.split_off(&Gap::LastItems).pop_first();
+        gaps.extend(widest);
 
         let is_loaded = session.account.profile(cx.storage()).await.is_ok();
         for gap in gaps {

@@ -207,9 +207,18 @@ impl Resync {
 
     /// Schedules PEP last items for all local sessions, because notifications or commits may have been lost.
     pub(crate) fn resend_last_items(&self, cx: &Context) {
+        self.add_to_available_sessions(cx, &Gap::LastItems);
+    }
+
+    /// Schedules the PEP last items that a peer may have failed to announce before or during its `silence`.
+    pub(crate) fn resend_recent_items(&self, cx: &Context, silence: Duration) {
+        self.add_to_available_sessions(cx, &Gap::recent_items(cx, silence));
+    }
+
+    fn add_to_available_sessions(&self, cx: &Context, gap: &Gap) {
         for session in cx.all_local_sessions() {
             if session.priority().is_some() {
-                self.gaps.add(&session.jid, [Gap::LastItems]);
+                self.gaps.add(&session.jid, [gap.clone()]);
             }
         }
     }
