@@ -18,6 +18,8 @@ use crate::{Context, Session, database_timeout::with_database_timeout, peers::fr
 
 /// Maximum number of gaps per session, which is well above the number of contacts that an account can have online.
 const MAX_GAPS: usize = 100_000;
+/// Maximum number of sessions that are sent last items in one pass. Each takes a query, which delays all other gaps.
+const LAST_ITEMS_PER_PASS: usize = 1000;
 /// How much older than a lost notification its item may appear, due to slow commits, stalled links and clock skew.
 const PUBLISH_MARGIN: Duration = Duration::from_secs(1000);
 
@@ -71,8 +73,12 @@ pub struct Gaps {
 impl Gaps {
     /// Records gaps of the session with this full JID, which may be on any node.
     pub fn add(&self, session: &Jid, gaps: impl IntoIterator<Item = Gap>) {
+        self.insert(session.to_string(), gaps);
+    }
+
+    fn insert(&self, address: String, gaps: impl IntoIterator<Item = Gap>) {
         let mut by_session = self.by_session.lock();
-        let known = by_session.entry(session.to_string()).or_default();
+        let known = by_session.entry(address).or_default();
         let room = MAX_GAPS.saturating_sub(known.len());
         known.extend(gaps.into_iter().take(room));
     }
@@ -98,13 +104,18 @@ impl Gaps {
         // commits later.
         let is_flushed = with_database_timeout(cx.storage().log().flush_messages()).await.is_ok();
 
+        let mut queries_left = LAST_ITEMS_PER_PASS;
         for (address, gaps) in by_session {
+            if queries_left == 0 && gaps.iter().all(Gap::is_last_items) {
+                self.insert(address, gaps);
+                continue;
+            }
             let Ok(jid) = address.parse::<Jid>() else { continue };
             let cluster_state = cx.router.cluster_state();
             if !is_flushed || !cx.is_active() {
                 self.add(&jid, gaps);
             } else if let Some(session) = cx.router.directory().find(&jid) {
-                self.fill(cx, &session, gaps).await;
+                self.fill(cx, &session, gaps, &mut queries_left).await;
             } else if let Some(entry) = cluster_state.remote_sessions.find(&jid) {
                 for gap in gaps {
                     let gap = if gap.is_last_items() { Gap::LastItems } else { gap };
@@ -114,7 +125,7 @@ impl Gaps {
         }
     }
 
-    async fn fill(&self, cx: &Context, session: &Arc<Session>, mut gaps: BTreeSet<Gap>) {
+    async fn fill(&self, cx: &Context, session: &Arc<Session>, mut gaps: BTreeSet<Gap>, queries_left: &mut usize) {
         if gaps.contains(&Gap::Unknown) {
             gaps.extend(session.account.push_ledger.recent());
             gaps.insert(Gap::LastItems);
@@ -127,8 +138,10 @@ impl Gaps {
         let is_loaded = session.account.profile(cx.storage()).await.is_ok();
         for gap in gaps {
             let has_room = session.inbox.queued_count() <= session.inbox.capacity() / 2;
-            let is_ready = is_loaded && has_room && !cx.storage().is_unavailable();
+            let queries = usize::from(gap.is_last_items());
+            let is_ready = is_loaded && has_room && queries <= *queries_left && !cx.storage().is_unavailable();
             if is_ready {
+                *queries_left -= queries;
                 for feature in cx.features().iter() {
                     feature.fill_gap(cx, session, &gap).await;
                 }
