@@ -192,6 +192,9 @@ pub(crate) async fn send_from_offline_account(engine: &Arc<Engine>, cx: &Context
         return;
     }
 
+    let Some(permit) = engine.reserve_remote_client(cx.trust_policy().origin(client)) else {
+        return;
+    };
     let Ok(Some(account)) = cx.find_account(owner).await else {
         return;
     };
@@ -201,6 +204,8 @@ pub(crate) async fn send_from_offline_account(engine: &Arc<Engine>, cx: &Context
     if account.shares_presence_with(client.bare_str()) && !profile.blocked().matches(client) {
         engine.remote_clients.remove(owner, client);
         engine.offline_watchers.add(owner, client.clone(), capabilities.clone());
+        // The background task reserves its own slot.
+        drop(permit);
         send_to_remote(engine, cx, owner, client, capabilities);
     }
 }
