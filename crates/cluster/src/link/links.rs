@@ -290,11 +290,22 @@ impl Links {
 
     /// Returns the node at fault for each stream that has overflowed. That is the peer, unless this node is too far
     /// behind to read the peer's acks. Only a new incarnation can repair the stream.
+    ///
+    /// A verdict never changes. The end with the higher ID withholds its own for a moment, so that two nodes that blame
+    /// each other do not both restart.
     pub fn stalled_nodes(&self) -> Vec<NodeId> {
+        const TIE_BREAK_DELAY: Duration = Duration::from_secs(2);
         let peers = self.core.peers().into_iter();
-        let overflowed = peers.filter(|peer| peer.window.lock().has_overflowed());
-        overflowed
-            .map(|peer| if peer.is_inbound_full() { self.node() } else { peer.node })
+        peers
+            .filter_map(|peer| {
+                let suspect = if peer.is_inbound_full() { self.node() } else { peer.node };
+                let delay = if self.node() < peer.node {
+                    Duration::ZERO
+                } else {
+                    TIE_BREAK_DELAY
+                };
+                peer.window.lock().blame(suspect, delay)
+            })
             .collect()
     }
 

@@ -8,6 +8,9 @@ use std::time::Duration;
 
 use base::failpoint::Failpoint;
 use bytes::Bytes;
+use tokio::time::Instant;
+
+use crate::NodeId;
 
 /// Number of unacknowledged messages that fills the window: a third of a second's worth at 50,000 messages per second.
 pub const WINDOW_MESSAGES: usize = 16 * 1024;
@@ -38,6 +41,8 @@ pub(crate) struct Window {
     closed: bool,
     /// Set once a message has exceeded a hard limit. Never cleared, because the stream must not continue past a gap.
     has_overflowed: bool,
+    /// The node that was first blamed for the overflow, and when.
+    verdict: Option<(NodeId, Instant)>,
 }
 
 impl Window {
@@ -56,6 +61,15 @@ impl Window {
 
     pub(crate) fn has_overflowed(&self) -> bool {
         self.has_overflowed
+    }
+
+    /// Blames `suspect` for an overflow, unless a node is blamed already. Returns the verdict once it is `delay` old.
+    pub(crate) fn blame(&mut self, suspect: NodeId, delay: Duration) -> Option<NodeId> {
+        if !self.has_overflowed {
+            return None;
+        }
+        let (node, blamed_at) = *self.verdict.get_or_insert_with(|| (suspect, Instant::now()));
+        (blamed_at.elapsed() >= delay).then_some(node)
     }
 
     fn backpressure_delay(&self) -> Duration {
@@ -210,6 +224,8 @@ mod tests {
             assert!(window.ack(100));
             assert!(window.push(message).is_err(), "stream should not continue past a gap");
             assert!(window.has_overflowed());
+            assert_eq!(window.blame(NodeId(2), Duration::MAX), None);
+            assert_eq!(window.blame(NodeId(1), Duration::ZERO), Some(NodeId(2)));
         }
     }
 }
