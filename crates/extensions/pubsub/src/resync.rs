@@ -61,7 +61,7 @@ async fn resync_audience(cx: Context, owner: Owner) {
     let Some(account) = &owner.account else { return };
     for watcher in cx.watchers(account).iter().chain([&account.jid]) {
         for resource in cx.resources(watcher) {
-            cx.resync().gaps.add(&resource.jid, [Gap::LastItems]);
+            cx.resync().gaps.add_by_jid(&cx, &resource.jid, Gap::LastItems);
         }
     }
 }

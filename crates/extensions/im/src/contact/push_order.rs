@@ -148,9 +148,11 @@ pub(crate) async fn push_differences(cx: &Context, account: &Account, before: &P
         // Gaps are filled at the pace at which the client reads.
         for session in interested_sessions(cx, account) {
             let changed = items.iter().filter_map(|item| item.get("jid"));
-            cx.resync()
-                .gaps
-                .add(&session.jid, changed.map(|jid| Gap::RosterItem(jid.to_owned())));
+            cx.resync().gaps.add(
+                &session.jid,
+                session.account.id,
+                changed.map(|jid| Gap::RosterItem(jid.to_owned())),
+            );
         }
         return;
     }
@@ -168,7 +170,9 @@ fn current_item(cx: &Context, account: &Account, announced: &Element, version: i
     if contacts.version() < version {
         // The database is unavailable or has lost the change.
         for session in interested_sessions(cx, account) {
-            cx.resync().gaps.add(&session.jid, [Gap::RosterItem(jid.to_owned())]);
+            cx.resync()
+                .gaps
+                .add(&session.jid, session.account.id, [Gap::RosterItem(jid.to_owned())]);
         }
         return announced.clone();
     }

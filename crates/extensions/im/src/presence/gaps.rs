@@ -5,9 +5,7 @@ use std::collections::HashSet;
 use protocol::Jid;
 use router::{Context, Gap, Session};
 
-use crate::contact::audience::{
-    broadcast, fetch_presence, hide_local_presence, may_see, send_to_session, show_local_presence, unavailable,
-};
+use crate::contact::audience::{broadcast, fetch_presence, may_see, send_to_session, show_local_presence, unavailable};
 
 pub(super) async fn fill(cx: &Context, session: &Session, gap: &Gap) {
     let account = &session.account;
@@ -26,11 +24,14 @@ pub(super) async fn fill(cx: &Context, session: &Session, gap: &Gap) {
         Gap::Departure(_) => match is_shown(cx, &jid, &session.jid).await {
             Some(true) => {}
             Some(false) => reset(cx, session, &jid).await,
-            None => cx.resync().gaps.add(&session.jid, [gap.clone()]),
+            None => cx.resync().gaps.add(&session.jid, session.account.id, [gap.clone()]),
         },
         Gap::Presence(_) => fetch(cx, session, &jid).await,
         Gap::Probe(_) if may_see(account, &jid) => show_local_presence(cx, account, &jid).await,
-        Gap::Hide(_) => hide_local_presence(cx, account, &jid).await,
+        // The account's other sessions may have logged in after the viewer lost access.
+        Gap::Hide(_) if !may_see(account, &jid) && !session.is_invisible() => {
+            cx.send(unavailable(&session.jid).to(jid)).await;
+        }
         _ => {}
     }
 }
@@ -41,9 +42,11 @@ async fn exchange_all(cx: &Context, session: &Session) {
     let mut contacts: HashSet<String> = cx.watched_jids(account).iter().map(Jid::to_string).collect();
     contacts.extend(account.shared_roster().contacts.keys().map(ToString::to_string));
     contacts.insert(account.jid.to_string());
-    cx.resync()
-        .gaps
-        .add(&session.jid, contacts.into_iter().map(Gap::Resources));
+    cx.resync().gaps.add(
+        &session.jid,
+        session.account.id,
+        contacts.into_iter().map(Gap::Resources),
+    );
 
     if let Some(presence) = session.presence() {
         super::send_to_own_sessions(cx, account, &presence);

@@ -94,7 +94,7 @@ async fn announce_locally(directed: &PeerDirectedPresence, cx: &Context, lost: &
                 // The client may be back on another node, and its presence can arrive ahead of its directory entry.
                 cx.resync()
                     .gaps
-                    .add(&viewer.jid, [Gap::Presence(entry.jid.to_string())]);
+                    .add(&viewer.jid, viewer.account.id, [Gap::Presence(entry.jid.to_string())]);
                 if super::gaps::is_published(cx, &entry.jid, &viewer.jid) {
                     continue;
                 }

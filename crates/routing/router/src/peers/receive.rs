@@ -138,7 +138,7 @@ impl Router {
             Frame::MessagesWaiting { account } => self.replayer.on_messages_waiting(self, account),
             Frame::ProfileChanged { account } => self.inbound.on_profile_changed(self, account, &[]),
             Frame::Blocked { account, jids } => self.inbound.on_profile_changed(self, account, &jids),
-            Frame::Gap { session, gap } => on_gap(self, session, gap),
+            Frame::Gap { session, gap } => on_gap(&self.context(), session, gap),
             Frame::JoinedWithSessions => self.resync.resend_last_items(&self.context()),
             Frame::EvictAccount { account } => {
                 if let Some(account) = self.accounts().get_cached(account) {
@@ -270,8 +270,10 @@ impl Inbound {
         }
         let cx = router.context();
         for to in to.iter().filter_map(|to| to.parse::<Jid>().ok()) {
-            for moved in cx.resync().moves.missed_by(node, to.bare_str()) {
-                cx.resync().gaps.add(&moved, gaps_for_presence(&cx, &stanza));
+            for (moved, account_id) in cx.resync().moves.missed_by(node, to.bare_str()) {
+                cx.resync()
+                    .gaps
+                    .add(&moved, account_id, gaps_for_presence(&cx, &stanza));
             }
             let viewers = self.directory.sessions(to.bare_str());
             let session = viewers.first().cloned();
@@ -326,8 +328,8 @@ impl Inbound {
         let cx = router.context();
         let name = feature.name();
         for account in accounts {
-            for moved in cx.resync().moves.missed_by(node, account) {
-                cx.resync().gaps.add(&moved, feature.gaps_for(&stanza));
+            for (moved, account_id) in cx.resync().moves.missed_by(node, account) {
+                cx.resync().gaps.add(&moved, account_id, feature.gaps_for(&stanza));
             }
             let sessions = self.directory.sessions(account);
             let Some(session) = sessions.first().cloned() else {
@@ -362,9 +364,9 @@ impl Inbound {
     }
 }
 
-fn on_gap(router: &Router, session: &str, gap: Gap) {
+fn on_gap(cx: &Context, session: &str, gap: Gap) {
     if let Ok(session) = session.parse::<Jid>() {
-        router.resync.gaps.add(&session, [gap]);
+        cx.resync().gaps.add_by_jid(cx, &session, gap);
     }
 }
 
@@ -399,7 +401,9 @@ async fn route_presence(cx: Context, node: u64, viewers: Sessions, stanza: Stanz
     };
     for viewer in &viewers {
         if is_contact && (is_late || !is_current(&cx, viewer)) {
-            cx.resync().gaps.add(&viewer.jid, presence_gaps(from));
+            cx.resync()
+                .gaps
+                .add(&viewer.jid, viewer.account.id, presence_gaps(from));
         }
     }
 }
@@ -425,7 +429,9 @@ async fn handle_notice(cx: Context, feature: &'static str, sessions: Sessions, n
     }
     for session in &sessions {
         if !is_loaded || !is_current(&cx, session) {
-            cx.resync().gaps.add(&session.jid, feature.gaps_for(&notice));
+            cx.resync()
+                .gaps
+                .add(&session.jid, session.account.id, feature.gaps_for(&notice));
         }
     }
 }

@@ -187,9 +187,9 @@ impl SessionTransfers {
             Ok(()) => {
                 self.announce_takeover(router, &entry, &session, has_stream);
                 account.push_ledger.add_recent(recent_changes);
-                self.resync.moves.on_arrival(&session.jid);
+                self.resync.moves.on_arrival(&session.jid, session.account.id);
                 if has_recent_fault || self.resync.moves.has_recent_fault() {
-                    self.resync.gaps.add(&session.jid, [Gap::Unknown]);
+                    self.resync.gaps.add(&session.jid, session.account.id, [Gap::Unknown]);
                 }
                 let cx = router.context();
                 for feature in self.features.iter() {

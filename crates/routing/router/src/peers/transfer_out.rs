@@ -285,9 +285,11 @@ impl SessionTransfers {
             if transfer.session.jid != entry.jid || transfer.to != node || transfer.moved_to.is_some() {
                 return;
             }
-            self.resync
-                .moves
-                .on_departure(&entry.jid, &must_flush - &transfer.flushed);
+            self.resync.moves.on_departure(
+                &entry.jid,
+                storage::AccountId::new(entry.account),
+                &must_flush - &transfer.flushed,
+            );
             transfer.moved_to = Some(TransferDestination {
                 generation: entry.generation,
                 must_flush,

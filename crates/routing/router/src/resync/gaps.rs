@@ -13,6 +13,7 @@ use std::{
 use parking_lot::Mutex;
 use protocol::Jid;
 use serde::{Deserialize, Serialize};
+use storage::AccountId;
 
 use crate::{Context, Session, database_timeout::with_database_timeout, peers::frame::Frame};
 
@@ -62,23 +63,38 @@ impl Gap {
     }
 }
 
-/// The unfilled gaps of each full JID.
+/// The unfilled gaps of each full JID. The account ID keeps them from passing to a later account with the same name.
 #[derive(Default)]
 pub struct Gaps {
-    by_session: Mutex<BTreeMap<String, BTreeSet<Gap>>>,
+    by_session: Mutex<BTreeMap<(String, AccountId), BTreeSet<Gap>>>,
     /// Held by the task that fills gaps. One task at a time limits the load on the database.
     filling: Arc<tokio::sync::Mutex<()>>,
 }
 
 impl Gaps {
     /// Records gaps of the session with this full JID, which may be on any node.
-    pub fn add(&self, session: &Jid, gaps: impl IntoIterator<Item = Gap>) {
-        self.insert(session.to_string(), gaps);
+    pub fn add(&self, session: &Jid, account: AccountId, gaps: impl IntoIterator<Item = Gap>) {
+        self.insert(session.to_string(), account, gaps);
     }
 
-    fn insert(&self, address: String, gaps: impl IntoIterator<Item = Gap>) {
+    /// Like [`Self::add`], for the account that currently has this JID.
+    pub fn add_by_jid(&self, cx: &Context, session: &Jid, gap: Gap) {
+        let router = &cx.router;
+        let account = if let Some(local) = router.directory().find(session) {
+            local.account.id
+        } else if let Some(entry) = router.cluster_state().remote_sessions.find(session) {
+            AccountId::new(entry.account)
+        } else if let Some(cached) = router.accounts().get_cached(session.bare_str()) {
+            cached.id
+        } else {
+            return;
+        };
+        self.add(session, account, [gap]);
+    }
+
+    fn insert(&self, address: String, account: AccountId, gaps: impl IntoIterator<Item = Gap>) {
         let mut by_session = self.by_session.lock();
-        let known = by_session.entry(address).or_default();
+        let known = by_session.entry((address, account)).or_default();
         let room = MAX_GAPS.saturating_sub(known.len());
         known.extend(gaps.into_iter().take(room));
     }
@@ -105,18 +121,22 @@ impl Gaps {
         let is_flushed = with_database_timeout(cx.storage().log().flush_messages()).await.is_ok();
 
         let mut queries_left = LAST_ITEMS_PER_PASS;
-        for (address, gaps) in by_session {
+        for ((address, account), gaps) in by_session {
             if queries_left == 0 && gaps.iter().all(Gap::is_last_items) {
-                self.insert(address, gaps);
+                self.insert(address, account, gaps);
                 continue;
             }
             let Ok(jid) = address.parse::<Jid>() else { continue };
             let cluster_state = cx.router.cluster_state();
             if !is_flushed || !cx.is_active() {
-                self.add(&jid, gaps);
-            } else if let Some(session) = cx.router.directory().find(&jid) {
+                self.add(&jid, account, gaps);
+            } else if let Some(session) = cx.router.directory().find(&jid)
+                && session.account.id == account
+            {
                 self.fill(cx, &session, gaps, &mut queries_left).await;
-            } else if let Some(entry) = cluster_state.remote_sessions.find(&jid) {
+            } else if let Some(entry) = cluster_state.remote_sessions.find(&jid)
+                && entry.account == account.get()
+            {
                 for gap in gaps {
                     let gap = if gap.is_last_items() { Gap::LastItems } else { gap };
                     cluster_state.send(entry.node, &Frame::Gap { session: &address, gap });
@@ -147,7 +167,7 @@ impl Gaps {
                 }
             }
             if !is_ready || !is_current(cx, session) {
-                self.add(&session.jid, [gap]);
+                self.add(&session.jid, session.account.id, [gap]);
             }
         }
     }

@@ -218,7 +218,7 @@ impl Resync {
     fn add_to_available_sessions(&self, cx: &Context, gap: &Gap) {
         for session in cx.all_local_sessions() {
             if session.priority().is_some() {
-                self.gaps.add(&session.jid, [gap.clone()]);
+                self.gaps.add(&session.jid, session.account.id, [gap.clone()]);
             }
         }
     }

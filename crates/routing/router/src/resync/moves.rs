@@ -10,6 +10,7 @@ use std::{
 
 use parking_lot::Mutex;
 use protocol::Jid;
+use storage::AccountId;
 use tokio::time::Instant;
 
 use super::{Gap, Gaps};
@@ -23,13 +24,14 @@ const LATE_FRAME_WINDOW: Duration = Duration::from_secs(120);
 #[derive(Default)]
 pub(crate) struct Moves {
     last_fault: Mutex<Option<Instant>>,
-    arrivals: Mutex<HashMap<Jid, Instant>>,
+    arrivals: Mutex<HashMap<(Jid, AccountId), Instant>>,
     /// Keyed by bare JID.
     departures: Mutex<HashMap<Jid, Vec<Departure>>>,
 }
 
 struct Departure {
     session: Jid,
+    account: AccountId,
     /// Peers that may still send the session's notifications here.
     unaware: HashSet<u64>,
     at: Instant,
@@ -38,8 +40,8 @@ struct Departure {
 impl Moves {
     pub(crate) fn on_fault(&self, gaps: &Gaps) {
         *self.last_fault.lock() = Some(Instant::now());
-        for (session, _) in self.arrivals.lock().drain() {
-            gaps.add(&session, [Gap::Unknown]);
+        for ((session, account), _) in self.arrivals.lock().drain() {
+            gaps.add(&session, account, [Gap::Unknown]);
         }
     }
 
@@ -47,13 +49,14 @@ impl Moves {
         self.last_fault.lock().is_some_and(|at| at.elapsed() < FAULT_WINDOW)
     }
 
-    pub(crate) fn on_arrival(&self, session: &Jid) {
-        self.arrivals.lock().insert(session.clone(), Instant::now());
+    pub(crate) fn on_arrival(&self, session: &Jid, account: AccountId) {
+        self.arrivals.lock().insert((session.clone(), account), Instant::now());
     }
 
-    pub(crate) fn on_departure(&self, session: &Jid, unaware: HashSet<u64>) {
+    pub(crate) fn on_departure(&self, session: &Jid, account: AccountId, unaware: HashSet<u64>) {
         let departure = Departure {
             session: session.clone(),
+            account,
             unaware,
             at: Instant::now(),
         };
@@ -76,12 +79,12 @@ impl Moves {
     }
 
     /// Returns the account's sessions that have left, but that `node` still assumes to be here.
-    pub(crate) fn missed_by(&self, node: u64, account: &str) -> Vec<Jid> {
+    pub(crate) fn missed_by(&self, node: u64, account: &str) -> Vec<(Jid, AccountId)> {
         let departures = self.departures.lock();
         let of_account = departures.get(account).into_iter().flatten();
         of_account
             .filter(|departure| departure.unaware.contains(&node))
-            .map(|departure| departure.session.clone())
+            .map(|departure| (departure.session.clone(), departure.account))
             .collect()
     }
 

@@ -77,7 +77,9 @@ impl OwedPresence {
         }
         for viewer in cx.all_local_sessions() {
             for session in by_viewer.get(&viewer.account.id.get()).into_iter().flatten() {
-                cx.resync().gaps.add(&viewer.jid, presence_gaps(session));
+                cx.resync()
+                    .gaps
+                    .add(&viewer.jid, viewer.account.id, presence_gaps(session));
             }
         }
     }
@@ -133,7 +135,9 @@ pub(crate) fn audience(cx: &Context, session: &Session) -> HashSet<Jid> {
 /// Schedules the current presence of `session` to be sent to the local sessions of `accounts`.
 pub(crate) fn recheck_locally(cx: &Context, session: &Jid, accounts: &HashSet<Jid>) {
     for viewer in accounts.iter().flat_map(|account| cx.local_sessions(account)) {
-        cx.resync().gaps.add(&viewer.jid, presence_gaps(session));
+        cx.resync()
+            .gaps
+            .add(&viewer.jid, viewer.account.id, presence_gaps(session));
     }
 }
 

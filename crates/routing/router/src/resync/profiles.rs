@@ -103,7 +103,9 @@ async fn announce(cx: Context, account: Arc<Account>, before: Profile, revoked: 
 
     sessions.retain(|session| !super::gaps::is_current(&cx, session));
     for moved in sessions {
-        cx.resync().gaps.add(&moved.jid, account.push_ledger.recent());
+        cx.resync()
+            .gaps
+            .add(&moved.jid, moved.account.id, account.push_ledger.recent());
     }
 }
 

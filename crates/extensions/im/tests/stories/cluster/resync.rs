@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex};
 
 use protocol::{Condition, Kind, PresenceType, ns, xep::avatar::Avatar};
-use router::{Context, ResyncHandler, StaleSet, async_trait};
+use router::{Context, Gap, ResyncHandler, StaleSet, async_trait};
 use storage::{Invalidation, StorageError};
 use testkit::{stanza_errors::send_expecting_error, test_cluster::ClusterHarness};
 
@@ -45,6 +45,46 @@ async fn missed_block_is_enforced_and_pushed() {
     phone.receives(&format!(
         "<iq type='set' id='*' from='juliet@localhost' to='juliet@localhost/phone'>{block}</iq>"
     ));
+}
+
+#[tokio::test]
+async fn recreated_account_does_not_inherit_gaps() {
+    let cluster = ClusterHarness::open(1).await;
+    let cx = cluster.harness(1).router.context();
+    let former = cluster.harness(1).online("juliet@localhost/phone").await;
+    let jid = former.session.jid.clone();
+    let former_id = former.session.account.id;
+    former.leaves().await;
+    resync(&cluster, 1).await;
+    cx.storage()
+        .accounts()
+        .delete(former_id)
+        .await
+        .expect("database call should succeed");
+    resync(&cluster, 1).await;
+
+    let mut phone = cluster.harness(1).online("juliet@localhost/phone").await;
+    phone
+        .sends("<iq type='get' id='list'><blocklist xmlns='urn:xmpp:blocking'/></iq>")
+        .await;
+    cluster.settle().await;
+    phone.skips();
+    for (account, item) in [
+        (former_id, "paris@localhost"),
+        (phone.session.account.id, "tybalt@localhost"),
+    ] {
+        cx.resync()
+            .gaps
+            .add(&jid, account, [Gap::BlocklistItem(item.to_owned())]);
+    }
+
+    resync(&cluster, 1).await;
+    cluster.settle().await;
+    phone.receives(
+        "<iq type='set' id='*' from='juliet@localhost' to='juliet@localhost/phone'>\
+         <unblock xmlns='urn:xmpp:blocking'><item jid='tybalt@localhost'/></unblock></iq>",
+    );
+    phone.receives_nothing();
 }
 
 #[tokio::test]
