@@ -48,7 +48,7 @@ pub use registrations::RegisteredRooms;
 
 /// Time that a stanza waits for a stale profile to be reloaded.
 const RELOAD_TIMEOUT: Duration = Duration::from_secs(1);
-/// Time after such a timeout for which stanzas use the stale profile, unless a resync reloads it sooner.
+/// Time after such a timeout for which stanzas use the stale profile, as long as the database is down or stalled.
 const RELOAD_BACKOFF: Duration = Duration::from_secs(10);
 
 /// A local account. All of its sessions on this node share one instance.
@@ -204,7 +204,7 @@ impl Account {
     /// Fails if the database is unavailable for the initial load. A failed reload returns the stale profile instead.
     pub async fn profile(&self, storage: &Storage) -> Result<&Profile, StorageError> {
         match self.profile.get() {
-            Some(profile) if self.is_fresh() || self.is_backing_off() => Ok(profile),
+            Some(profile) if self.is_fresh() || self.is_backing_off(storage) => Ok(profile),
             Some(profile) => {
                 let reload = async {
                     let _guard = self.change_lock.lock().await;
@@ -234,10 +234,12 @@ impl Account {
         }
     }
 
-    fn is_backing_off(&self) -> bool {
-        self.reload_timed_out_at
+    fn is_backing_off(&self, storage: &Storage) -> bool {
+        let has_timed_out = self
+            .reload_timed_out_at
             .lock()
-            .is_some_and(|at| at.elapsed() < RELOAD_BACKOFF)
+            .is_some_and(|at| at.elapsed() < RELOAD_BACKOFF);
+        has_timed_out && (storage.is_unavailable() || storage.log().is_stalled())
     }
 
     pub(crate) fn is_fresh(&self) -> bool {
