@@ -128,6 +128,11 @@ pub trait Feature: Any + Send + Sync {
     /// local sessions. [`Context::send_to_account_nodes`] also calls this on the sending node.
     async fn on_peer_message(&self, _cx: &Context, _account: &Arc<Account>, _stanza: Stanza) {}
 
+    /// Returns whether [`Self::late_node_message`] should be called.
+    fn wants_late_messages(&self) -> bool {
+        false
+    }
+
     /// Called instead of [`Self::on_peer_message`] if the account's last local session ended or moved while the message
     /// was in transit.
     async fn late_node_message(&self, _cx: &Context, _stanza: Stanza) {}

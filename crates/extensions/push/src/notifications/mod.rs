@@ -121,6 +121,10 @@ impl Feature for Notifications {
             .wake_assigned(router, account, stanza);
     }
 
+    fn wants_late_messages(&self) -> bool {
+        true
+    }
+
     async fn late_node_message(&self, cx: &Context, stanza: Stanza) {
         let router = cx.router();
         Devices::from_router(router)

@@ -332,6 +332,9 @@ impl Inbound {
                 cx.resync().gaps.add(&moved, account_id, feature.gaps_for(&stanza));
             }
             let sessions = self.directory.sessions(account);
+            if sessions.is_empty() && !feature.wants_late_messages() {
+                continue;
+            }
             let Some(session) = sessions.first().cloned() else {
                 self.notices
                     .run(
