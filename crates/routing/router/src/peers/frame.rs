@@ -84,7 +84,11 @@ pub(crate) enum Frame<'a> {
     /// frame, because a late one could lift a newer block.
     Blocked { account: &'a str, jids: Vec<String> },
     /// The session with this full JID may have missed some state.
-    Gap { session: &'a str, gap: crate::Gap },
+    Gap {
+        session: &'a str,
+        account: AccountId,
+        gap: crate::Gap,
+    },
     /// The sender has joined with sessions, and could not announce their PEP changes until now.
     JoinedWithSessions,
     /// The account was created or deleted, so any cached data about it is invalid.

@@ -138,7 +138,7 @@ impl Router {
             Frame::MessagesWaiting { account } => self.replayer.on_messages_waiting(self, account),
             Frame::ProfileChanged { account } => self.inbound.on_profile_changed(self, account, &[]),
             Frame::Blocked { account, jids } => self.inbound.on_profile_changed(self, account, &jids),
-            Frame::Gap { session, gap } => on_gap(&self.context(), session, gap),
+            Frame::Gap { session, account, gap } => on_gap(&self.context(), session, account, gap),
             Frame::JoinedWithSessions => self.resync.resend_last_items(&self.context()),
             Frame::EvictAccount { account } => {
                 if let Some(account) = self.accounts().get_cached(account) {
@@ -348,6 +348,7 @@ impl Inbound {
             if stanza.kind == Kind::Presence(PresenceType::Probe)
                 && let Some(from) = &stanza.from
                 && cx.session_node(from).is_some_and(|owner| owner != node)
+                && let Some(prober) = cx.resources(from).first()
             {
                 // This node's directory may be behind, in which case the response goes astray.
                 let gap = Gap::Presence((*account).to_owned());
@@ -355,6 +356,7 @@ impl Inbound {
                     node,
                     &Frame::Gap {
                         session: from.as_str(),
+                        account: storage::AccountId::new(prober.account),
                         gap,
                     },
                 );
@@ -367,9 +369,9 @@ impl Inbound {
     }
 }
 
-fn on_gap(cx: &Context, session: &str, gap: Gap) {
+fn on_gap(cx: &Context, session: &str, account: storage::AccountId, gap: Gap) {
     if let Ok(session) = session.parse::<Jid>() {
-        cx.resync().gaps.add_by_jid(cx, &session, gap);
+        cx.resync().gaps.add(&session, account, [gap]);
     }
 }
 

@@ -139,7 +139,14 @@ impl Gaps {
             {
                 for gap in gaps {
                     let gap = if gap.is_last_items() { Gap::LastItems } else { gap };
-                    cluster_state.send(entry.node, &Frame::Gap { session: &address, gap });
+                    cluster_state.send(
+                        entry.node,
+                        &Frame::Gap {
+                            session: &address,
+                            account,
+                            gap,
+                        },
+                    );
                 }
             }
         }
