@@ -395,12 +395,13 @@ async fn removing_contact_cancels_both_subscriptions() {
         &empty_result("romeo@localhost/orchard"),
         "<presence type='unavailable' from='juliet@localhost/balcony' to='romeo@localhost'/>",
     ]);
+    // The first push is `to`, unless Juliet's node reads her roster only after the second change.
     juliet.receives_in_any_order(&[
         "<presence type='unavailable' from='romeo@localhost/orchard' to='juliet@localhost'/>",
         "<presence type='unsubscribe' from='romeo@localhost' to='juliet@localhost'/>",
         &push(
             "juliet@localhost/balcony",
-            "<item jid='romeo@localhost' subscription='to'/>",
+            "<item jid='romeo@localhost' subscription='*'/>",
         ),
         "<presence type='unsubscribed' from='romeo@localhost' to='juliet@localhost'/>",
         &push(
