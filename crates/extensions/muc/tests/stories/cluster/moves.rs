@@ -1,9 +1,5 @@
 //! Stream resumption on a different node. The session moves without any effect visible in the room.
 
-use std::time::Duration;
-
-use tokio::time;
-
 use crate::cluster::support::{Coven, delivered, join_on_node, lost, message};
 
 #[tokio::test]
@@ -52,7 +48,7 @@ async fn moving_client_receives_messages_in_order() {
 }
 
 #[tokio::test]
-async fn moving_client_is_removed_rather_than_skipping_a_lost_message() {
+async fn moving_client_is_disconnected_rather_than_skipping_a_lost_message() {
     let Coven {
         cluster,
         mut alice,
@@ -67,13 +63,8 @@ async fn moving_client_is_removed_rather_than_skipping_a_lost_message() {
     cluster.settle().await;
     cluster.kill(3).await;
 
-    time::pause();
-    time::advance(Duration::from_secs(6)).await;
-    time::resume();
-    time::sleep(Duration::from_millis(10)).await;
     cluster.settle().await;
-    let removal = carol.next_stanza().expect("own presence").to_xml();
-    assert!(removal.contains("'110'") && removal.contains("'333'"), "{removal}");
+    assert!(carol.close_error().is_some(), "the stream should not continue");
     carol.receives_nothing();
 }
 
