@@ -67,7 +67,7 @@ async fn contact_change_has_same_effects_for_every_cause() {
             Cause::Administrator => {
                 router
                     .make_contacts((owner.id, &owner.jid), (contact.id, &contact.jid))
-                    .await
+                    .await;
             }
         }
         let gained = effects(&harness, &mut romeo).await;
@@ -81,7 +81,7 @@ async fn contact_change_has_same_effects_for_every_cause() {
             Cause::Stanza => {
                 juliet
                     .sends("<presence type='unsubscribed' to='romeo@localhost'/>")
-                    .await
+                    .await;
             }
             Cause::SharedGroup => {
                 group.remove(&owner.jid).await;
