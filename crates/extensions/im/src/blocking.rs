@@ -104,6 +104,10 @@ impl Feature for Blocking {
         }
     }
 
+    fn recheck(&self, flow: &RoutingState<'_>) -> FilterResult {
+        filter_received(flow)
+    }
+
     async fn profile_resynced(&self, cx: &Context, account: &Arc<Account>, before: &Profile) {
         push_differences(cx, account, before).await;
         end_directed_presence(cx, account).await;

@@ -80,6 +80,12 @@ pub trait Feature: Any + Send + Sync {
         FilterResult::Continue
     }
 
+    /// Checks that the recipient still accepts a message that passed the filters earlier. During a failure, a message can
+    /// wait a long time for the account's sequencer. Only called on features that filter on [`Side::Receiving`].
+    fn recheck(&self, _flow: &RoutingState<'_>) -> FilterResult {
+        FilterResult::Continue
+    }
+
     /// Called after a session is bound, before its first stanza is handled.
     ///
     /// This runs on every login, so implementations should use the preloaded `data` instead of querying the database.

@@ -125,6 +125,15 @@ impl Features {
         FilterResult::Continue
     }
 
+    /// Runs [`Feature::recheck`], stopping at the first feature that drops or rejects the message.
+    pub(crate) fn recheck(&self, flow: &RoutingState<'_>) -> FilterResult {
+        self.filters[Side::Receiving as usize]
+            .iter()
+            .map(|(_, feature)| feature.recheck(flow))
+            .find(|result| !result.is_continue())
+            .unwrap_or(FilterResult::Continue)
+    }
+
     /// Returns the feature that handles this IQ payload.
     pub(crate) fn iq_handler(&self, to: IqTarget, name: &str, ns: &str) -> Option<&Arc<dyn Feature>> {
         let mut handlers = self.iq_handlers.iter();

@@ -9,7 +9,7 @@ use super::{
     message::{Outcome, Role, SequencerMessage, Submission},
     turn::{Reply, Turn},
 };
-use crate::{BoxFuture, Router, RoutingState, builtin, catch_panic, database_stanza_error};
+use crate::{BoxFuture, FilterResult, Router, RoutingState, builtin, catch_panic, database_stanza_error};
 
 /// Maximum number of jobs per duplicate lookup.
 const LOOKUP_BATCH: usize = 256;
@@ -179,6 +179,12 @@ async fn deliver(
             }
             let to = flow.stanza.to.clone().unwrap_or_else(|| jid.clone());
             flow.recipient = Some(account.clone());
+            match router.features.recheck(&flow) {
+                FilterResult::Continue => {}
+                FilterResult::Drop => return Ok(()),
+                FilterResult::Reject(error) => return Err(error),
+            }
+
             router
                 .delivery
                 .deliver_in_order(router, &mut flow, Some(account), &to, options)

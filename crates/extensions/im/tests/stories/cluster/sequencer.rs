@@ -181,6 +181,34 @@ async fn bounce_from_remote_sequencer_reaches_sender() {
     romeo.receives_nothing();
 }
 
+#[tokio::test]
+async fn block_applies_to_message_waiting_for_sequencer() {
+    for is_resubmitted in [false, true] {
+        let case = format!("resubmitted: {is_resubmitted}");
+        let cluster = ClusterHarness::open(3).await;
+        pin_sequencer(&cluster, 3).await;
+        let mut phone = device(&cluster, 2, "phone").await;
+        let mut romeo = romeo(&cluster).await;
+
+        cluster.cut(1, 3);
+        romeo.sends(&chat(JULIET, 1)).await;
+        let block = format!("<block xmlns='urn:xmpp:blocking'><item jid='{ROMEO}'/></block>");
+        phone.sends(&format!("<iq type='set' id='b'>{block}</iq>")).await;
+        cluster.settle().await;
+        if is_resubmitted {
+            cluster.kill(3).await;
+        } else {
+            cluster.heal(1, 3);
+        }
+        cluster.settle().await;
+
+        assert_eq!(messages(&mut phone), [""; 0], "{case}");
+        assert_eq!(archive(&mut phone).await, [""; 0], "{case}");
+        let bounce = romeo.next_stanza().expect("the message should bounce");
+        assert!(StanzaError::from_stanza(&bounce).is_some(), "{case}");
+    }
+}
+
 /// Has node 3 store and deliver a message without its confirmation reaching Romeo's node. Also returns Romeo and
 /// Juliet's phone.
 async fn stored_but_unconfirmed() -> (ClusterHarness, Client, Client) {
