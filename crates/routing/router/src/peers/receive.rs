@@ -83,7 +83,7 @@ impl Router {
                 message,
             } => {
                 self.storage.log().observe(clock);
-                self.sequencer.on_message(self, node, &account, message);
+                self.sequencer.on_message(self, node, clock, &account, message);
             }
             Frame::Transferred {
                 to,

@@ -7,8 +7,9 @@
 //! - `locks` chooses the sequencer, and `state` connects it to the rest.
 //! - `outbox` is the origin's side, and `worker` the sequencer's. They exchange the types in `message`.
 //! - `turn` reports the outcome of a write, and `duplicates` recognizes resends and resubmissions.
-//! - `gap` recovers the messages that a session missed because a node failed.
+//! - `gap` recovers the messages that a session missed because a node failed, and `clock_skew` keeps IDs increasing.
 
+mod clock_skew;
 mod duplicates;
 mod gap;
 mod locks;
@@ -269,10 +270,20 @@ impl Sequencer {
 
 /// Cluster events.
 impl Sequencer {
-    pub(crate) fn on_message(&self, router: &Arc<Router>, node: u64, account: &Jid, message: SequencerMessage) {
+    pub(crate) fn on_message(
+        &self,
+        router: &Arc<Router>,
+        node: u64,
+        clock: LogId,
+        account: &Jid,
+        message: SequencerMessage,
+    ) {
         let mut state = self.state.lock();
         if !state.locks.is_member(node) {
             return;
+        }
+        if matches!(message, SequencerMessage::Lock(_)) {
+            state.clock_skew.record(node, clock, physical_time(router));
         }
         state.receive(router, node, account, message);
         if !state.claim_jobs(account) {
@@ -309,6 +320,9 @@ impl Sequencer {
     pub(crate) fn on_node_gone(&self, router: &Arc<Router>, node: u64, risk: GapRisk) {
         let mut state = self.state.lock();
         state.last_received.remove(&node);
+        let clock = state.clock_skew.remove(physical_time(router), |peer| peer == node);
+        router.storage.log().observe(clock);
+
         for (account, online) in &state.online {
             if state.locks.holder(account).is_none_or(|holder| holder.node == node) {
                 online
@@ -338,6 +352,8 @@ impl Sequencer {
         state.peers = peers;
         state.writer = router.storage.log().writer();
         state.last_received.clear();
+        let clock = state.clock_skew.remove(physical_time(router), |_| true);
+        router.storage.log().observe(clock);
 
         for lane in state.lanes.values_mut() {
             // Jobs that have already run report their outcome as usual.
@@ -364,6 +380,11 @@ impl Sequencer {
         state.lanes.values_mut().for_each(|lane| lane.outbox.unpark());
         state.advance_all(router);
     }
+}
+
+/// Returns the current time as an ID, ignoring the IDs that this node has observed.
+fn physical_time(router: &Router) -> LogId {
+    router.storage.clock().end_id_at(router.storage.now())
 }
 
 fn identity(router: &Router, flow: &RoutingState<'_>) -> MessageIdentity {

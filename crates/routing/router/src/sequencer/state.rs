@@ -12,6 +12,7 @@ use protocol::Jid;
 use tokio::time::{sleep, timeout};
 
 use super::{
+    clock_skew::ClockSkew,
     duplicates::RecentResends,
     locks::{Effect, LockMessage, Locks, Term},
     message::{Outcome, SequencerMessage, decode_error},
@@ -41,6 +42,7 @@ pub(super) struct State {
     /// The accounts that have messages in progress on this node.
     pub(super) lanes: HashMap<Jid, Lane, RandomState>,
     pub(super) resends: RecentResends,
+    pub(super) clock_skew: ClockSkew,
     /// Total size of the outboxes.
     pub(super) bytes: usize,
     /// The number of this node's latest submission.
@@ -75,6 +77,7 @@ impl State {
             online: HashMap::default(),
             lanes: HashMap::default(),
             resends: RecentResends::default(),
+            clock_skew: ClockSkew::default(),
             bytes: 0,
             last_sent: 0,
             last_received: HashMap::default(),
