@@ -512,6 +512,7 @@ impl Relay {
             };
         }
         self.drop_responses_to_ended_sessions(&mut update);
+        self.drop_stale_removals(&mut update);
         self.slow_readers.update(&update);
         self.record.apply(update.delta);
         let detached = BTreeSet::from_iter(update.detached);
@@ -546,6 +547,30 @@ impl Relay {
                     .retain(|delivery| delivery.to != std::slice::from_ref(session));
             }
         }
+    }
+
+    /// Drops unavailable presence for ended sessions whose departure is still unacked. The router would forward it to a
+    /// new session with the same full JID on any node, possibly after that session has joined through a faster relay.
+    fn drop_stale_removals(&self, update: &mut Update) {
+        let is_removal = |delivery: &Delivery| {
+            delivery.stanza.kind == Kind::Presence(PresenceType::Unavailable) && !delivery.to.is_empty()
+        };
+        if !update.deliveries.iter().any(is_removal) {
+            return;
+        }
+
+        let departures = self.unacked.iter().filter(|pending| pending.request.is_session_end);
+        let ended: BTreeSet<&Jid> = departures
+            .filter_map(|pending| pending.request.stanza.from.as_ref())
+            .collect();
+        update.deliveries.retain_mut(|delivery| {
+            if !is_removal(delivery) {
+                return true;
+            }
+            delivery.to.retain(|recipient| !ended.contains(recipient));
+            // An empty list would address every occupant.
+            !delivery.to.is_empty()
+        });
     }
 
     /// Delivers stanzas that share the same recipients and initiator. Each client gets the whole batch in turn, so that
