@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use protocol::Child;
+use protocol::{Child, ns};
 use storage::{ArchiveFilter, PageEnd};
 use testkit::{test_rooms::join, test_router::Client};
 
@@ -75,6 +75,39 @@ async fn nickname_race_across_nodes_has_one_winner() {
         (1, 1),
         "{responses:?}"
     );
+}
+
+#[tokio::test]
+async fn removal_of_ended_session_does_not_reach_its_successor_on_another_node() {
+    let kick = format!(
+        "<iq type='set' id='k' to='{ROOM}'><query xmlns='{}'><item nick='carol' role='none'/></query></iq>",
+        ns::MUC_ADMIN
+    );
+    for is_kicked in [false, true] {
+        let Coven {
+            cluster,
+            mut alice,
+            carol,
+            ..
+        } = Coven::open().await;
+        cluster.cut(1, 3);
+        if is_kicked {
+            alice.sends(&kick).await;
+            cluster.settle().await;
+        }
+        carol.leaves().await;
+        cluster.settle().await;
+        let mut carol = join_on_node(&cluster, 2, "carol").await;
+        carol.skips();
+
+        cluster.heal(1, 3);
+        cluster.settle().await;
+        carol.receives_nothing();
+
+        alice.sends(&message("hi")).await;
+        cluster.settle().await;
+        assert_eq!(bodies(&mut carol), ["hi"]);
+    }
 }
 
 /// Each node receives a message once, regardless of how many occupants it has.
