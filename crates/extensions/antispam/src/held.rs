@@ -13,7 +13,7 @@ use base::limits::{Bound, Budget, Limit, Unit};
 use protocol::{Condition, Element, Jid, MessageType, Stanza, StanzaError, ns};
 use router::{
     Account, Accounts, Core, Hosts, Router, RoutingState, Services, SessionTable, Tracer, TrustPolicy, Verdict,
-    catch_panic, database_stanza_error, with_database_timeout,
+    catch_panic, database_stanza_error, is_delivery_unknown, with_database_timeout,
 };
 use storage::{HELD_RETENTION_DAYS, HeldMessage, HeldMessageSource, HeldSender, Storage, StorageError, StrangerPolicy};
 
@@ -222,10 +222,16 @@ impl Quarantine {
         let release_id = log.next_id();
         let mut delivered = 0;
         let mut still_held = Vec::new();
-        for message in held.lock(account.id, peer, release_id).await? {
-            match self.deliver_held(router, &message).await {
-                true => delivered += 1,
-                false => still_held.push(message.id),
+        let messages = held.lock(account.id, peer, release_id).await?;
+        for (index, message) in messages.iter().enumerate() {
+            match self.deliver_held(router, message).await {
+                Ok(()) => delivered += 1,
+                // Each remaining message would time out as well.
+                Err(error) if is_delivery_unknown(&error) => {
+                    still_held.extend(messages[index..].iter().map(|message| message.id));
+                    break;
+                }
+                Err(_) => still_held.push(message.id),
             }
         }
         log.flush().await?;
@@ -234,10 +240,10 @@ impl Quarantine {
         Ok(ReleaseCounts { delivered, still_held })
     }
 
-    async fn deliver_held(&self, router: &Arc<Router>, message: &HeldMessage) -> bool {
+    async fn deliver_held(&self, router: &Arc<Router>, message: &HeldMessage) -> Result<(), StanzaError> {
         let Ok(stanza) = Stanza::parse(&message.stanza) else {
             tracing::error!(target: "router", id = %message.id, "held message is corrupt");
-            return false;
+            return Err(Condition::InternalServerError.into());
         };
         self.tracer.trace(&stanza, router::Step::Released);
         let mut flow = RoutingState::new(stanza, None);
@@ -245,7 +251,7 @@ impl Quarantine {
         // The recipient asked for this message, so mark it as already charged to exempt it from the offline quota for
         // strangers.
         flow.is_quota_charged = true;
-        catch_panic(router.dispatch(&mut flow)).await.is_ok()
+        catch_panic(router.dispatch(&mut flow)).await
     }
 
     /// Routing stage that releases a stranger's held messages once the user makes that stranger a contact, for example

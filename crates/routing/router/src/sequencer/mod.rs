@@ -153,6 +153,14 @@ impl Sequencer {
         account: &Account,
         role: Role,
     ) -> Result<(), StanzaError> {
+        if let Some(receipt) = flow.held_id {
+            // An attempt that timed out may still be in the outbox, where receipts must be unique.
+            let earlier_attempt = self.flush(Some(&account.jid), LogId::from_raw(receipt.raw() + 1));
+            if timeout(RELEASE_TIMEOUT, earlier_attempt).await.is_err() {
+                return Err(delivery_unknown_error());
+            }
+        }
+
         let (waiter, outcome) = oneshot::channel();
         self.enqueue(router, flow, account, role, Some(waiter))?;
         match timeout(RELEASE_TIMEOUT, outcome).await {
@@ -389,10 +397,11 @@ fn physical_time(router: &Router) -> LogId {
 
 fn identity(router: &Router, flow: &RoutingState<'_>) -> MessageIdentity {
     let (Some(mut identity), Some(sender), Some(seq)) = (flow.identity, flow.sender_session, flow.seq) else {
-        let provenance = Provenance::new(router.storage.log().next_id());
+        // A held message stays in quarantine if its release is interrupted, although it may have been stored.
+        let receipt = flow.held_id.unwrap_or_else(|| router.storage.log().next_id());
         return MessageIdentity {
-            provenance,
-            needs_lookup: false,
+            provenance: Provenance::new(receipt),
+            needs_lookup: flow.held_id.is_some(),
         };
     };
     // If the client has reconnected while a filter held up this message, its resend may have come first.
