@@ -12,7 +12,7 @@ use protocol::{Kind, MessageType, Stanza, StanzaError, ns, xep::delay::Delay};
 use push::Devices;
 use router::{Account, Alert, Context, Feature, Providers, RoutingState, Service, async_trait};
 use storage::{
-    PushDevice, PushRegistration,
+    HeldMessageSource, PushDevice, PushRegistration,
     StrangerPolicy::{self, Deliver, Hold, HoldRemote, Reject, RejectRemote},
 };
 use testkit::{
@@ -321,6 +321,29 @@ async fn held_message_is_not_pushed_or_archived_and_keeps_its_timestamp() {
     let delays: Vec<_> = delays.map(|child| child.to_element().to_xml()).collect();
     let expected = Delay::new("localhost".parse().unwrap(), at).with_reason("Held");
     assert_eq!(delays, [expected.to_element().to_xml()]);
+}
+
+#[tokio::test]
+async fn repeated_release_delivers_message_once() {
+    let (harness, _others, mut juliet) = open(Hold).await;
+    send_from(&harness, SELLER).await;
+    let id = juliet.session.account.id;
+    let quarantine = harness.router.storage().held_messages();
+    let message = quarantine.read(id, SELLER).await.unwrap().remove(0);
+    release(&harness).await;
+
+    // A release that times out or crashes leaves the row behind.
+    let source = HeldMessageSource {
+        peer: SELLER,
+        origin: "spam.example",
+        is_remote: true,
+    };
+    quarantine.add(id, &source, &message, 1).await.unwrap();
+    release(&harness).await;
+    harness.settled().await;
+
+    assert_eq!(messages(&mut juliet).1.len(), 1);
+    assert_eq!(held(&harness).await, 0);
 }
 
 #[tokio::test]
