@@ -86,6 +86,8 @@ pub struct Session {
     /// Flags set by features.
     flags: Mutex<BTreeSet<Cow<'static, str>>>,
     has_been_available: AtomicBool,
+    /// Position in the account's presence revocations at initial presence. Unset if that was sent on another node.
+    revocations_position: OnceLock<usize>,
     is_interested: AtomicBool,
     has_carbons: AtomicBool,
     /// Number of attempts by other clients to bind this resource.
@@ -196,6 +198,7 @@ impl Session {
             archive_reads: Mutex::default(),
             flags: Mutex::default(),
             has_been_available: AtomicBool::new(false),
+            revocations_position: OnceLock::new(),
             is_interested: AtomicBool::new(false),
             has_carbons: AtomicBool::new(false),
             conflicts: AtomicU32::new(0),

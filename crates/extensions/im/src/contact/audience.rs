@@ -109,7 +109,7 @@ pub(crate) async fn hide_local_presence(cx: &Context, account: &Account, to: &Ji
         return;
     }
     for session in available_sessions(cx, &account.jid) {
-        if !session.is_invisible() {
+        if !session.is_invisible() && session.predates_revocation(to) {
             cx.send(unavailable(&session.jid).to(to.clone())).await;
         }
     }
@@ -124,7 +124,9 @@ pub(crate) async fn update_watchers(cx: &Context, account: &Account, before: &Pr
     let shown: Vec<Jid> = new.difference(&old).cloned().collect();
     for session in available_sessions(cx, &account.jid) {
         if let Some(presence) = session.visible_presence() {
-            cx.broadcast_presence(&unavailable(&session.jid), hidden.clone()).await;
+            let mut former_viewers = hidden.clone();
+            former_viewers.retain(|viewer| session.predates_revocation(viewer));
+            cx.broadcast_presence(&unavailable(&session.jid), former_viewers).await;
             cx.broadcast_presence(&presence, shown.clone()).await;
         }
     }

@@ -29,7 +29,7 @@ pub(super) async fn fill(cx: &Context, session: &Session, gap: &Gap) {
         Gap::Presence(_) => fetch(cx, session, &jid).await,
         Gap::Probe(_) if may_see(account, &jid) => show_local_presence(cx, account, &jid).await,
         // The account's other sessions may have logged in after the viewer lost access.
-        Gap::Hide(_) if !may_see(account, &jid) && !session.is_invisible() => {
+        Gap::Hide(_) if !may_see(account, &jid) && !session.is_invisible() && session.predates_revocation(&jid) => {
             cx.send(unavailable(&session.jid).to(jid)).await;
         }
         _ => {}
