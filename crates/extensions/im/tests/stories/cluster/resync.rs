@@ -182,6 +182,49 @@ async fn owed_unavailable_presence_survives_its_node() {
     }
 }
 
+#[tokio::test]
+async fn late_revocation_does_not_reveal_newer_resource() {
+    for stanza in [
+        "<iq type='set' id='b'><block xmlns='urn:xmpp:blocking'><item jid='juliet@localhost'/></block></iq>",
+        "<presence type='unsubscribed' to='juliet@localhost'/>",
+    ] {
+        for notice in ["late", "lost"] {
+            let cluster = ClusterHarness::open(2).await;
+            let harness = cluster.harness(2);
+            cluster
+                .harness(1)
+                .make_contacts("juliet@localhost", "romeo@localhost")
+                .await;
+            let mut juliet = harness.online("juliet@localhost/balcony").await;
+            let _old = harness.online("romeo@localhost/old").await;
+            let mut new = harness.client("romeo@localhost/new").await;
+            let mut laptop = cluster.harness(1).client("romeo@localhost/laptop").await;
+            cluster.settle().await;
+            juliet.skips();
+
+            cluster.cut(1, 2);
+            laptop.sends(stanza).await;
+            cluster.settle().await;
+            harness.router.accounts().reload_profile("romeo@localhost");
+            // A negative priority skips the offline replay, which would need the cut link.
+            new.sends("<presence><priority>-1</priority></presence>").await;
+            if notice == "lost" {
+                cluster.drop_frames(1, 2);
+                resync(&cluster, 2).await;
+            }
+            cluster.heal(1, 2);
+            cluster.settle().await;
+
+            let mut hidden: Vec<String> = std::iter::from_fn(|| juliet.next_stanza())
+                .filter(|presence| presence.kind == Kind::Presence(PresenceType::Unavailable))
+                .filter_map(|presence| presence.from.as_ref()?.resource().map(str::to_owned))
+                .collect();
+            hidden.dedup();
+            assert_eq!(hidden, ["old"], "{notice}: {stanza}");
+        }
+    }
+}
+
 /// Records how many profiles each run covers.
 #[derive(Default)]
 struct Recorder {
