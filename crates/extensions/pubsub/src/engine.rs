@@ -9,7 +9,7 @@ use base::limits::{Bound, Budget, Limit, Permit, Unit};
 use protocol::{Condition, Jid, Stanza, StanzaError};
 use router::{Account, Context};
 use tokio::{
-    sync::{Mutex, OwnedMutexGuard},
+    sync::{Mutex, OwnedMutexGuard, Semaphore},
     time::{Instant, timeout_at},
 };
 
@@ -37,6 +37,9 @@ const TASK_BYTES: usize = 2048;
 /// Maximum number of remote clients waiting for last items.
 const MAX_WAITING_REMOTE_CLIENTS: usize = 20_000;
 const WAITING_CLIENTS_PER_DOMAIN: usize = 5_000;
+/// Number of those clients whose last items are loaded concurrently. The queries run in the background, so the s2s
+/// stream's backpressure does not keep them from exhausting the connection pool.
+const MAX_REMOTE_QUERIES: usize = 2;
 
 pub(crate) const DEFERRED_NOTIFICATIONS: Limit = Limit {
     name: "pubsub_waiting_notifications",
@@ -78,6 +81,7 @@ pub(crate) struct Engine {
     rate_limiters: Arc<StrangerRateLimiters>,
     deferred_notifications: Budget<String>,
     waiting_remote_clients: Budget<String>,
+    pub(crate) remote_queries: Semaphore,
     pub(crate) interest_changes: InterestChanges,
     pub(crate) avatars: AvatarHashCache,
     pub(crate) group_bookmarks: GroupBookmarks,
@@ -106,6 +110,7 @@ impl Engine {
                 MAX_WAITING_REMOTE_CLIENTS,
                 WAITING_CLIENTS_PER_DOMAIN,
             ),
+            remote_queries: Semaphore::new(MAX_REMOTE_QUERIES),
             interest_changes: InterestChanges::default(),
             avatars: AvatarHashCache::default(),
             group_bookmarks: GroupBookmarks::default(),

@@ -274,6 +274,7 @@ pub(crate) fn send_to_remote(
                     is_initial_presence: false,
                     since: None,
                 };
+                let _slot = task_engine.remote_queries.acquire().await;
                 send(&task_engine, &cx, LastItemOwners::One(account.as_str()), client).await;
             }
         },
