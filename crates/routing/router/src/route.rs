@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use futures_util::future::BoxFuture;
 use protocol::{Jid, Kind, MessageType, PresenceType, Stanza, StanzaError};
 
 use crate::{
@@ -97,11 +98,16 @@ impl Router {
     }
 
     /// Like [`Self::route`], but attributes the stanza to an [initiator](RoutingState::initiator).
-    pub(crate) async fn route_with_initiator(self: &Arc<Self>, stanza: Stanza, initiator: Option<Jid>) {
-        let mut flow = RoutingState::new(stanza, None);
-        flow.initiator = initiator;
-        self.tracer.begin_trace(&mut flow);
-        self.route_flow(flow).await;
+    ///
+    /// The future is type-erased because it recurses through [`Self::finish`]. Otherwise the compiler would have to
+    /// prove `Send` for the whole cycle in every async function that sends a stanza.
+    pub(crate) fn route_with_initiator(self: &Arc<Self>, stanza: Stanza, initiator: Option<Jid>) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let mut flow = RoutingState::new(stanza, None);
+            flow.initiator = initiator;
+            self.tracer.begin_trace(&mut flow);
+            self.route_flow(flow).await;
+        })
     }
 
     /// Like [`Self::route`], but for a stanza that has already been forwarded `hops` times without reaching its
@@ -125,7 +131,7 @@ impl Router {
             flow.release_ack();
         }
         for follow_up in std::mem::take(&mut flow.follow_ups) {
-            Box::pin(self.route_with_initiator(follow_up, flow.initiator().cloned())).await;
+            self.route_with_initiator(follow_up, flow.initiator().cloned()).await;
         }
     }
 
@@ -153,15 +159,19 @@ impl Router {
                 self.forwarder.deliver_to_session(session, delivery);
             }
             // The recursion terminates because errors are never bounced.
-            None => Box::pin(self.route_bounce(response)).await,
+            None => self.route_bounce(response).await,
         }
     }
 
     /// Routes an error that this server generated on behalf of a recipient, even a blocked one.
-    pub(crate) async fn route_bounce(self: &Arc<Self>, response: Stanza) {
-        let mut flow = RoutingState::new(response, None);
-        flow.is_bounce = true;
-        self.route_flow(flow).await;
+    ///
+    /// Type-erased for the same reason as [`Self::route_with_initiator`].
+    pub(crate) fn route_bounce(self: &Arc<Self>, response: Stanza) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let mut flow = RoutingState::new(response, None);
+            flow.is_bounce = true;
+            self.route_flow(flow).await;
+        })
     }
 
     /// Redistributes the stanzas that were queued for an ended session. Those stored as rows in the message log are
