@@ -23,7 +23,7 @@ use super::{
     undelivered::is_service_message,
 };
 use crate::{
-    Account, ClusterState, ConflictPolicy, Core, DeviceHooks, Forwarder, Replayer, Resync, Router, Session,
+    Account, BoxFuture, ClusterState, ConflictPolicy, Core, DeviceHooks, Forwarder, Replayer, Resync, Router, Session,
     SessionTable, in_flight::Origins, resend, resync::REVOKED_FLAG, sequencer::GapRisk,
 };
 
@@ -68,20 +68,27 @@ impl Router {
     /// Each surviving node notifies its own users that the peer's sessions have ended. Unacknowledged messages go to
     /// other sessions or stay in the log. `undelivered` holds the frames that never reached the peer (see
     /// [`Router::on_undelivered`]), and `silence` is the time since it was last heard from.
-    pub async fn on_node_gone(self: &Arc<Self>, node: u64, undelivered: Vec<Bytes>, silence: Duration) {
+    ///
+    /// The call itself removes the peer from routing and sequencing, so its fence must already be queued in the log.
+    /// The returned future does the rest, and may wait for the database.
+    pub fn on_node_gone(self: &Arc<Self>, node: u64, undelivered: Vec<Bytes>, silence: Duration) -> BoxFuture<()> {
         // Stop trusting cached logins, because the peer may have changed a password without notifying the other nodes.
         self.storage().accounts().mark_login_cache_stale();
         self.resync.resend_recent_items(&self.context(), silence);
         self.forwarder.retry_undelivered_acks(node, &undelivered);
         let lost = self.cluster_state().remote_sessions.take(|entry| entry.node == node);
         self.sequencer.on_node_gone(self, node, GapRisk::after(silence));
-        // Return service messages before announcing the loss, so that services can preserve their ordering.
-        let (service_frames, undelivered) = undelivered
-            .into_iter()
-            .partition(|frame| is_service_message(node, frame));
-        self.inbound.reroute_undelivered(self, node, service_frames).await;
-        self.on_sessions_lost(lost, |other| other == node).await;
-        self.inbound.reroute_undelivered(self, node, undelivered).await;
+
+        let router = self.clone();
+        Box::pin(async move {
+            // Return service messages before announcing the loss, so that services can preserve their ordering.
+            let (service_frames, undelivered) = undelivered
+                .into_iter()
+                .partition(|frame| is_service_message(node, frame));
+            router.inbound.reroute_undelivered(&router, node, service_frames).await;
+            router.on_sessions_lost(lost, |other| other == node).await;
+            router.inbound.reroute_undelivered(&router, node, undelivered).await;
+        })
     }
 
     /// Handles the loss of remote sessions, and of the nodes that match `is_gone`. Notifies the features and replays

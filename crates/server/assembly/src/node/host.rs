@@ -53,9 +53,8 @@ pub struct ClusterEventHandler {
 
 /// The loss of a node, of its sessions or of messages sent to it. The router must notify the affected users.
 ///
-/// Handling an event may involve waiting for the database, so events are queued and processed one at a time. The queue
-/// can be unbounded because a failed node adds only one entry, and each link to a peer limits how many undelivered
-/// messages it holds.
+/// The queues in [`handle_losses`] can be unbounded because a failed node adds only two entries, and each link to a peer
+/// limits how many undelivered messages it holds.
 enum NodeLossEvent {
     /// A lost node's stream has ended. Later events wait until its last frames have been handled.
     StreamEnded(Arc<Membership>, NodeId),
@@ -199,20 +198,38 @@ async fn join(
 }
 
 /// Processes node and session losses in order.
+///
+/// The cleanup after a loss may wait for the database, so it runs on a second task. Otherwise, an outage would keep the
+/// sequencer from learning of the next loss, and one-to-one chat would stall.
 async fn handle_losses(router: Arc<Router>, mut receiver: mpsc::UnboundedReceiver<NodeLossEvent>) {
+    let (cleanups, mut pending_cleanups) = mpsc::unbounded_channel::<BoxFuture<()>>();
+    tokio::spawn(async move {
+        while let Some(cleanup) = pending_cleanups.recv().await {
+            cleanup.await;
+        }
+    });
+
     while let Some(loss) = receiver.recv().await {
-        match loss {
-            NodeLossEvent::StreamEnded(membership, node) => membership.drained(node).await,
-            NodeLossEvent::Node(node, undelivered, silence) => router.on_node_gone(node.0, undelivered, silence).await,
-            NodeLossEvent::Undelivered(node, messages) => router.on_undelivered(node.0, messages).await,
-            NodeLossEvent::Sessions(sessions, mut nodes, membership) => {
+        let router = Arc::clone(&router);
+        let cleanup: BoxFuture<()> = match loss {
+            NodeLossEvent::StreamEnded(membership, node) => {
+                membership.drained(node).await;
+                continue;
+            }
+            NodeLossEvent::Node(node, undelivered, silence) => router.on_node_gone(node.0, undelivered, silence),
+            NodeLossEvent::Undelivered(node, messages) => Box::pin(async move {
+                router.on_undelivered(node.0, messages).await;
+            }),
+            NodeLossEvent::Sessions(sessions, mut nodes, membership) => Box::pin(async move {
                 // A node that was admitted while this event was queued is not gone.
                 if let Some(membership) = membership {
                     nodes.extend(membership.others().into_iter().map(|node| node.0));
                 }
                 router.on_sessions_lost(sessions, |node| !nodes.contains(&node)).await;
-            }
-        }
+            }),
+        };
+        // Fails only if a cleanup has panicked or the server has stopped.
+        let _ = cleanups.send(cleanup);
     }
 }
 
