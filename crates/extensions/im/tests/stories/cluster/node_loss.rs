@@ -32,6 +32,20 @@ async fn contacts_on_failed_node_become_unavailable_once() {
 }
 
 #[tokio::test]
+async fn lost_node_leaves_routing_before_cleanup_runs() {
+    let cluster = ClusterHarness::open(2).await;
+    let _romeo = cluster.harness(2).online("romeo@localhost/orchard").await;
+    cluster.settle().await;
+    let router = &cluster.harness(1).router;
+    let orchard = testkit::test_router::jid("romeo@localhost/orchard");
+    assert!(router.session_table().is_bound(&orchard));
+
+    let cleanup = router.on_node_gone(2, Vec::new(), std::time::Duration::ZERO);
+    assert!(!router.session_table().is_bound(&orchard));
+    cleanup.await;
+}
+
+#[tokio::test]
 async fn node_loss_ends_directed_presence() {
     let cluster = ClusterHarness::open(2).await;
     let mut romeo = cluster.harness(2).online("romeo@localhost/orchard").await;
