@@ -7,7 +7,7 @@ use base::settings::{Slot, Value};
 use std::{sync::Arc, time::Duration};
 
 use protocol::{Condition, Jid, StanzaError, StreamCondition, StreamError};
-use storage::SessionData;
+use storage::{Clock, SessionData, SystemClock};
 use tokio::time::timeout;
 
 use crate::{Account, ClientInfo, Router, Session, SessionEntry, hosts::host_gone, session_directory::InsertError};
@@ -46,6 +46,10 @@ impl Slot for ConflictPolicy {
 /// Time allowed for a displaced session to end and send its unavailable presence.
 pub(crate) const DISPLACE_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// Age in microseconds from which a pending bind yields to newer sessions. A prompt bind never does, so that clock skew
+/// between nodes cannot reject an ordinary reconnect.
+const STALLED_BIND_MICROS: i64 = 1_000_000;
+
 /// Maximum number of bind attempts when clients race for the same resource.
 const MAX_ATTEMPTS: usize = 8;
 
@@ -54,7 +58,8 @@ impl Router {
     /// has been disconnected the longest is closed.
     ///
     /// # Errors
-    /// - `conflict` if the resource is in use and `policy` keeps the existing session.
+    /// - `conflict` if the resource is in use and `policy` keeps the existing session, or if this bind has stalled and
+    ///   a later one has taken the resource.
     /// - `resource-constraint` if the account is at its session limit and all sessions are connected.
     /// - `not-authorized` if the login is no longer valid. See
     ///   [`AccessControl::is_login_valid`](crate::AccessControl::is_login_valid).
@@ -78,6 +83,7 @@ impl Router {
                     return Ok(session);
                 }
                 Err(BindFailure::Rejected(error)) => return Err(error),
+                Err(BindFailure::Conflict(blocker)) if binding.is_superseded_by(&blocker) => break,
                 Err(BindFailure::Conflict(blocker)) => (blocker, policy),
                 Err(BindFailure::TooManySessions) => {
                     let suspended = self.session_table.longest_suspended(&account.jid).await;
@@ -162,6 +168,17 @@ impl<'a> Binding<'a> {
             is_login_checked: false,
             displaced: Vec::new(),
         }
+    }
+
+    /// Returns whether a later bind overtook this stalled one, whose client has presumably given up and reconnected.
+    fn is_superseded_by(&self, blocker: &BlockingSession) -> bool {
+        let requested_at = self.session.client.bound_at;
+        let other_bound_at = match blocker {
+            BlockingSession::Local(other) => other.client.bound_at,
+            BlockingSession::Remote(other) => other.bound_at,
+        };
+        let age_micros = SystemClock.now().as_microsecond() - requested_at.as_microsecond();
+        other_bound_at > requested_at && age_micros >= STALLED_BIND_MICROS
     }
 
     /// Counts the account's other sessions on peers.

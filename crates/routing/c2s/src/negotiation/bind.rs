@@ -1,6 +1,6 @@
 //! Resource binding (RFC 6120 §7), or resumption of an earlier stream (XEP-0198 §5).
 
-use std::{io, sync::Arc};
+use std::{io, sync::Arc, time::Duration};
 
 use auth::{AuthenticatedClient, admission::Grant};
 use protocol::{Condition, Element, IqType, Jid, Kind, Stanza, StanzaError, ns};
@@ -13,6 +13,9 @@ use crate::{
     bound_stream::BoundStream,
     resume::{ResumeError, ResumedStream, resume_stream, stale_login_error, unacked_stanzas},
 };
+
+/// Time for which a bind continues regardless of a disconnect, because a script may pipeline its stanzas and then close.
+const PIPELINING_GRACE: Duration = Duration::from_secs(1);
 
 impl Negotiation {
     /// Handles the first stanza of an authenticated client, which must bind a resource.
@@ -41,7 +44,8 @@ impl Negotiation {
     /// Binds the requested resource, or a random one if none was requested.
     ///
     /// The inner error rejects only this request. The outer error closes the stream, which happens if the account has
-    /// changed since authentication.
+    /// changed since authentication, or if the client has disconnected. It may have bound the same resource on another
+    /// connection, which this request must not displace.
     pub(super) async fn bind_resource(
         &mut self,
         resource: Option<&str>,
@@ -61,6 +65,11 @@ impl Negotiation {
             resource += device;
         }
 
+        // Timestamp the request before anything can delay it.
+        let client = ClientInfo {
+            is_bind2,
+            ..self.client_info(authenticated)
+        };
         match self.server.authenticator.is_device_revoked(authenticated).await {
             Ok(false) => {}
             Ok(true) => return Err(stale_login_error().into()),
@@ -77,13 +86,28 @@ impl Negotiation {
             Ok(full) => full,
             Err(error) => return Ok(Err(error)),
         };
-        let client = ClientInfo {
-            is_bind2,
-            ..self.client_info(authenticated)
-        };
         let policy = self.settings.conflict_policy;
-        let binding = self.server.router.bind(&account, full, client, policy);
-        match self.with_admission(LoginStep::Bind, binding).await {
+        let router = self.server.router.clone();
+        // A fenced node cannot tell whether the resource is in use.
+        let has_grace =
+            router.is_active() && (self.connection().has_unread() || !router.session_table().is_bound(&full));
+        let binding = self.with_admission(LoginStep::Bind, async move {
+            router.bind(&account, full, client, policy).await
+        });
+        let connection = self.connection();
+        let abandoned = async move {
+            if has_grace {
+                tokio::time::sleep(PIPELINING_GRACE).await;
+            }
+            connection.closed().await;
+        };
+        let outcome = tokio::select! {
+            biased;
+            () = abandoned => return Err(ConnectionError::Lost(io::ErrorKind::ConnectionAborted.into())),
+            outcome = binding => outcome,
+        };
+
+        match outcome {
             Err(error) if error.condition == Condition::NotAuthorized => Err(stale_login_error().into()),
             Ok(session) if requested.is_none() => {
                 session.set_flag(router::UNGUESSABLE_RESOURCE_FLAG);
