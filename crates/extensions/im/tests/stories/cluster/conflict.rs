@@ -158,6 +158,33 @@ async fn displaced_session_ends_before_successor_starts() {
 }
 
 #[tokio::test]
+async fn stalled_bind_does_not_displace_newer_session() {
+    for stalled_node in [1, 2] {
+        let cluster = ClusterHarness::open(2).await;
+        let account = cluster.harness(1).account("romeo@localhost").await;
+        let router = &cluster.harness(1).router;
+        let newer = ClientInfo {
+            bound_at: storage::time(10_000_000),
+            ..client_info()
+        };
+        let session = router
+            .bind(&account, jid(FULL), newer, ConflictPolicy::Kick)
+            .await
+            .expect("the resource is free");
+        tokio::spawn(run_session(router.clone(), session));
+
+        let harness = cluster.harness(stalled_node);
+        let account = harness.account("romeo@localhost").await;
+        let outcome = harness
+            .router
+            .bind(&account, jid(FULL), client_info(), ConflictPolicy::Kick)
+            .await;
+        assert_eq!(outcome.err().map(|error| error.condition), Some(Condition::Conflict));
+        assert!(!router.directory().is_empty());
+    }
+}
+
+#[tokio::test]
 async fn message_for_canceled_login_goes_to_next_session() {
     let cluster = ClusterHarness::open(2).await;
     let harness = cluster.harness(1);
