@@ -77,6 +77,8 @@ impl Router {
         self.resync.resend_recent_items(&self.context(), silence);
         self.forwarder.retry_undelivered_acks(node, &undelivered);
         let lost = self.cluster_state().remote_sessions.take(|entry| entry.node == node);
+        // The peer's clients may reconnect and resend before the cleanup runs.
+        self.broken_streams.on_sessions_lost(&lost);
         self.sequencer.on_node_gone(self, node, GapRisk::after(silence));
 
         let router = self.clone();
