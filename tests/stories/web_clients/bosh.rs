@@ -368,7 +368,7 @@ struct SecondNode(Arc<Bosh>);
 struct FirstNode;
 
 impl BoshForwarder for FirstNode {
-    fn local_node_id(&self) -> u64 {
+    fn local_server_id(&self) -> u64 {
         1
     }
 
@@ -378,7 +378,7 @@ impl BoshForwarder for FirstNode {
 }
 
 impl BoshForwarder for SecondNode {
-    fn local_node_id(&self) -> u64 {
+    fn local_server_id(&self) -> u64 {
         2
     }
 

@@ -17,6 +17,7 @@ use super::handler::ClusterServices;
 use super::heartbeat::{Registration, keep_registered};
 use super::input::{INBOX_CAPACITY, Input};
 use super::membership::Membership;
+use super::registry_view::server_id;
 use crate::cache::ClusteredCache;
 use crate::calls::{Endpoint, Targets};
 use crate::events::{Event, Events, ListenerResult};
@@ -76,6 +77,8 @@ pub enum MemberStatus {
 pub struct MemberInfo {
     /// The member's node ID.
     pub node: NodeId,
+    /// The member's [server ID](Cluster::server_id).
+    pub server_id: u64,
     /// Time of admission, by the leader's clock.
     pub joined_at: Timestamp,
     /// Whether the member is a Raft voter rather than a learner.
@@ -105,6 +108,7 @@ pub struct ClusterStatus {
 
 /// Handle to this node's cluster engine, which runs even while clustering is disabled.
 pub struct Cluster {
+    server_id: u64,
     inbox: mpsc::Sender<Input>,
     fence: Arc<Fence>,
     status: watch::Receiver<ClusterStatus>,
@@ -198,6 +202,7 @@ impl Cluster {
         let events = Arc::new(Events::start());
         let caches = services.caches.clone();
         let endpoint = Endpoint::new(&services);
+        let server_id = server_id(&options.node_key).0;
         let own_settings = settings.clone();
         let parts = DriverParts {
             options,
@@ -215,6 +220,7 @@ impl Cluster {
         let (driver, status) = Driver::new(parts, NodeId(node_id), registration_age);
         runtime.spawn(driver.run(inputs));
         Ok(Self {
+            server_id,
             inbox,
             fence,
             status,
@@ -224,6 +230,12 @@ impl Cluster {
             endpoint,
             runtime: Mutex::new(own_runtime),
         })
+    }
+
+    /// Returns this installation's ID. Unlike the node ID, it survives rejoins and restarts.
+    #[must_use]
+    pub fn server_id(&self) -> u64 {
+        self.server_id
     }
 
     /// Returns the fence, which is open while this node may serve clients and modify shared state.

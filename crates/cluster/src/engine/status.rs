@@ -141,6 +141,7 @@ impl Driver {
                 .values()
                 .map(|member| MemberInfo {
                     node: member.node,
+                    server_id: member.server.0,
                     joined_at: crate::clock::timestamp(member.joined_at_micros),
                     is_voter: voters.contains(&member.node),
                 })

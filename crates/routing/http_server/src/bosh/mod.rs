@@ -1,7 +1,7 @@
 //! BOSH: XMPP over HTTP long polling (XEP-0124 and XEP-0206).
 //!
-//! A session stays on the node that created it. The session ID starts with that node's ID, so any other node can
-//! forward requests to the owner. This file contains the session registry and the forwarding logic.
+//! A session stays on the node that created it. The session ID starts with that node's server ID, so any other node
+//! can forward requests to the owner. This file contains the session registry and the forwarding logic.
 //!
 //! - `session`: the per-session task
 //! - `window`: request ordering, retransmission, polling and inactivity
@@ -68,14 +68,14 @@ pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
 /// Forwards BOSH requests to other cluster nodes.
 pub trait BoshForwarder: Send + Sync {
-    /// Returns this node's ID.
-    fn local_node_id(&self) -> u64;
+    /// Returns this node's server ID, which must not change when it rejoins the cluster.
+    fn local_server_id(&self) -> u64;
 
-    /// Sends a request body to `node`, which passes it to [`Bosh::handle_forwarded`] along with `is_encrypted`.
+    /// Sends a request body to `server`, which passes it to [`Bosh::handle_forwarded`] along with `is_encrypted`.
     ///
     /// Returns `None` if the node, and therefore its sessions, are known to be gone. If its state is uncertain, returns
     /// [`BoshResponse::try_again`].
-    fn forward(&self, node: u64, body: Bytes, is_encrypted: bool) -> BoxFuture<'_, Option<BoshResponse>>;
+    fn forward(&self, server: u64, body: Bytes, is_encrypted: bool) -> BoxFuture<'_, Option<BoshResponse>>;
 }
 
 /// Registry of this node's BOSH sessions.
@@ -151,9 +151,9 @@ impl Bosh {
     ) -> BoshResponse {
         let parsed = parse(&body);
         let sid = session_id(&parsed, &body);
-        if let Some((forwarder, node)) = sid.and_then(|sid| self.remote_owner(sid)) {
+        if let Some((forwarder, server)) = sid.and_then(|sid| self.remote_owner(sid)) {
             drop(parsed);
-            let forwarded = forwarder.forward(node, body, client.is_encrypted).await;
+            let forwarded = forwarder.forward(server, body, client.is_encrypted).await;
             return forwarded.unwrap_or_else(|| BoshResponse::terminated(BoshCondition::ItemNotFound));
         }
         if let Err(condition) = self.check_encryption(sid, client.is_encrypted) {
@@ -242,8 +242,8 @@ impl Bosh {
             return None;
         }
         let forwarder = self.forwarder.get()?;
-        let node = sid.split_once('-')?.0.parse().ok()?;
-        (node != forwarder.local_node_id()).then_some((forwarder, node))
+        let server = sid.split_once('-')?.0.parse().ok()?;
+        (server != forwarder.local_server_id()).then_some((forwarder, server))
     }
 
     /// Creates a session and its XMPP stream, and returns the session ID.
@@ -282,8 +282,8 @@ impl Bosh {
         }
 
         let (requests, receiver) = mpsc::channel(REQUEST_QUEUE_CAPACITY);
-        let node = self.forwarder.get().map_or(0, |forwarder| forwarder.local_node_id());
-        let sid = format!("{node}-{}", random_id());
+        let server = self.forwarder.get().map_or(0, |forwarder| forwarder.local_server_id());
+        let sid = format!("{server}-{}", random_id());
         let session = Session::new(sid.clone(), creation_request, window, receiver, client_end);
         let (abort, aborted) = oneshot::channel();
         let handle = SessionHandle {

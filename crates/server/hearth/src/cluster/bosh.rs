@@ -22,6 +22,8 @@ use tokio::sync::oneshot;
 
 /// Timeout for each of the two RPCs.
 const TIMEOUT: Duration = Duration::from_secs(10);
+/// Time allowed for a session's owner to rejoin. The survivors of a zone loss do not all return at once.
+const REJOIN_TIMEOUT: Duration = Duration::from_secs(10);
 /// Largest response that fits into an RPC.
 const MAX_RESPONSE_BYTES: usize = 1_000_000;
 
@@ -130,11 +132,19 @@ impl BoshForwarding {
         self.in_flight.lock().remove(&(from, id));
     }
 
-    /// Forwards a request to `node` and waits for the response. Returns `None` if the node is known to be gone.
-    async fn forward_to(&self, node: NodeId, body: Bytes, is_encrypted: bool) -> Option<BoshResponse> {
+    /// Forwards a request to `server` and waits for the response. Returns `None` if the server is presumed to be gone.
+    async fn forward_to(&self, server: u64, body: Bytes, is_encrypted: bool) -> Option<BoshResponse> {
         let Some(cluster) = self.cluster() else {
             return Some(BoshResponse::try_again());
         };
+        if is_gone(&cluster, server).await {
+            return None;
+        }
+        let Some(node) = current_node(&cluster.status(), server) else {
+            return Some(BoshResponse::try_again());
+        };
+        let me = cluster.status().node;
+
         let id = self.next_id.fetch_add(1, Ordering::Relaxed);
         let (client, response) = oneshot::channel();
         self.pending_responses.lock().insert(id, client);
@@ -148,14 +158,16 @@ impl BoshForwarding {
             let mut status = cluster.watch();
             let lost = async move {
                 // An error means that this node is shutting down.
-                let _ = status.wait_for(|status| !is_member(status, node)).await;
+                let _ = status
+                    .wait_for(|status| status.node != me || !is_member(status, node))
+                    .await;
             };
             tokio::select! {
                 Ok(response) = response => return Some(response),
                 () = lost => {}
             }
         }
-        (!is_gone(&cluster.status(), node)).then(BoshResponse::try_again)
+        Some(BoshResponse::try_again())
     }
 }
 
@@ -164,18 +176,28 @@ fn is_member(status: &ClusterStatus, node: NodeId) -> bool {
     status.member_status == MemberStatus::Member && status.members.iter().any(|member| member.node == node)
 }
 
-/// Returns whether `node` and its sessions are known to be gone. This cannot be determined while the local node is
-/// joining, leaving or fenced.
-fn is_gone(status: &ClusterStatus, node: NodeId) -> bool {
-    matches!(status.member_status, MemberStatus::Member | MemberStatus::Standalone) && !is_member(status, node)
+/// Returns whether `server` and its sessions are gone, after giving it time to rejoin. This cannot be determined while
+/// the local node is joining, leaving or fenced.
+async fn is_gone(cluster: &Cluster, server: u64) -> bool {
+    let mut updates = cluster.watch();
+    let may_be_alive = updates
+        .wait_for(|status| status.member_status != MemberStatus::Member || current_node(status, server).is_some());
+    let has_timed_out = tokio::time::timeout(REJOIN_TIMEOUT, may_be_alive).await.is_err();
+    has_timed_out || updates.borrow().member_status == MemberStatus::Standalone
+}
+
+/// Returns the newest node ID under which `server` is a member.
+fn current_node(status: &ClusterStatus, server: u64) -> Option<NodeId> {
+    let incarnations = status.members.iter().filter(|member| member.server_id == server);
+    incarnations.map(|member| member.node).max()
 }
 
 impl BoshForwarder for BoshForwarding {
-    fn local_node_id(&self) -> u64 {
-        self.cluster().map_or(0, |cluster| cluster.status().node.0)
+    fn local_server_id(&self) -> u64 {
+        self.cluster().map_or(0, |cluster| cluster.server_id())
     }
 
-    fn forward(&self, node: u64, body: Bytes, is_encrypted: bool) -> BoxFuture<'_, Option<BoshResponse>> {
-        Box::pin(self.forward_to(NodeId(node), body, is_encrypted))
+    fn forward(&self, server: u64, body: Bytes, is_encrypted: bool) -> BoxFuture<'_, Option<BoshResponse>> {
+        Box::pin(self.forward_to(server, body, is_encrypted))
     }
 }
