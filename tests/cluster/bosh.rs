@@ -7,7 +7,7 @@ use protocol::{Element, ns, stream::tree};
 use testkit::{databases::Kind, web_client};
 use tests::support::process::DOMAIN;
 
-use crate::{fleet::Fleet, user::TestUser};
+use crate::{TIMEOUT, fleet::Fleet, user::TestUser};
 
 /// Number of messages in each direction. Consecutive requests go to different nodes.
 const COUNT: u32 = 20;
@@ -87,6 +87,37 @@ async fn session_survives_drain_of_forwarding_node() -> Result<()> {
         ensure!(response.body.contains("type='error'"), "{response:?}");
     }
     let last = send_request(owner, next(4, "type='terminate'")).await?;
+    ensure!(
+        last.get("condition").is_none(),
+        "the session was lost: {}",
+        last.to_xml()
+    );
+    fleet.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn requests_reach_owner_after_it_rejoins() -> Result<()> {
+    let mut fleet = Fleet::start_cluster(Kind::Postgres, 3, &["romeo"]).await?;
+    let address = |number| {
+        fleet
+            .server(number)?
+            .addresses()
+            .http
+            .context("node is not listening for HTTP")
+    };
+    let forwarder = address(1)?;
+    let owner = address(2)?;
+    let first = format!("<body xmlns='{}' rid='1' to='{DOMAIN}' wait='60'/>", ns::BOSH);
+    let opened = send_request(owner, first).await?;
+    let sid = opened.get("sid").context("response has no session ID")?;
+
+    fleet.pause(2)?;
+    fleet.wait_members(2, TIMEOUT).await?;
+    fleet.resume(2)?;
+    fleet.wait_members(3, TIMEOUT).await?;
+
+    let request = format!("<body xmlns='{}' rid='2' sid='{sid}' type='terminate'/>", ns::BOSH);
+    let last = send_request(forwarder, request).await?;
     ensure!(
         last.get("condition").is_none(),
         "the session was lost: {}",
