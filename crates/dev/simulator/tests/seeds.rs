@@ -37,6 +37,18 @@ runs! {
     hundred_seeds_replay_exactly: "--from 1 --count 100 --check-determinism",
 }
 
+// Full tier. Each of these seeds once found a bug.
+mod regressions {
+    runs! {
+        seed_4: "4",
+        seed_6: "6",
+        seed_17: "17",
+        seed_21: "21",
+        seed_34: "34",
+        seed_36: "36",
+    }
+}
+
 // Full tier. Each run has several seeds, because a change in timing may keep one of them from triggering the bug.
 mod finds {
     runs! {
