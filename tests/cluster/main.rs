@@ -16,6 +16,7 @@
 //! `HEARTH_CLUSTER_LOG` sets the nodes' log level (default `info`). A failing test prints the location of their logs.
 
 mod acked_messages;
+mod blocked_writes;
 mod bosh;
 mod chaos;
 mod clock;
