@@ -56,6 +56,7 @@ async fn enabling_clustering_updates_peer_consoles_live() -> Result<()> {
     }
     println!("peer consoles showed three members after {:.1?}", start_time.elapsed());
     browsers[0].until("3 members, leader n").await?;
+    browsers[0].until("A node was added recently. Until ").await?;
     browsers[1]
         .until_selector(".drawing .link.up ~ .link.up ~ .link.up")
         .await?;
