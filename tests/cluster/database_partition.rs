@@ -1,6 +1,7 @@
 //! One node is partitioned from the database while its peers stay connected.
 
 use anyhow::Result;
+use protocol::{Element, ns};
 use tests::support::monitoring::until_readiness;
 
 use crate::{
@@ -8,7 +9,7 @@ use crate::{
     fleet::Fleet,
     net::Peer::{Database, Server},
     network_fleet::NAMES,
-    user::{all_exchange_messages, all_see_available},
+    user::{TestUser, all_exchange_messages, all_see_available, unique},
 };
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -23,6 +24,9 @@ async fn node_partitioned_from_database_leaves_and_rejoins() -> Result<()> {
         users.remove(number - 1).expect_end(2 * TIMEOUT).await?;
         fleet.wait_members(2, TIMEOUT).await?;
         all_exchange_messages(&mut users).await?;
+        for user in &mut users {
+            query_archive(user).await?;
+        }
         // The readiness probe must steer load balancers to the other nodes.
         tokio::task::block_in_place(|| until_readiness(fleet.server(number)?, 503, "not ready"))?;
 
@@ -35,4 +39,12 @@ async fn node_partitioned_from_database_leaves_and_rejoins() -> Result<()> {
         all_exchange_messages(&mut users).await?;
     }
     fleet.finish()
+}
+
+async fn query_archive(user: &mut TestUser) -> Result<()> {
+    let id = unique();
+    user.send(format!("<iq type='set' id='{id}'><query xmlns='{}'/></iq>", ns::MAM))
+        .await;
+    let is_result = |it: &Element| it.get("id") == Some(&id) && it.get("type") == Some("result");
+    user.expect("an archive page", TIMEOUT, is_result).await.map(drop)
 }

@@ -12,7 +12,7 @@ use crate::{
     from_env,
     net::Peer::Server,
     network_fleet::{NAMES, NetworkFleet},
-    user::{Mark, TestUser, body, chat},
+    user::{Mark, TestUser, all_exchange_messages, body, chat, expect_only_lost},
 };
 
 const MESSAGE_INTERVAL: Duration = Duration::from_millis(20);
@@ -23,6 +23,31 @@ const LAST_MESSAGE: &str = "that was all";
 struct FlapTimes {
     down: Duration,
     up: Duration,
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn half_second_hiccup_disconnects_nobody() -> Result<()> {
+    const HICCUP: Duration = Duration::from_millis(500);
+    /// Long enough for a lease that was not renewed to expire.
+    const AFTERMATH: Duration = Duration::from_secs(6);
+    let fleet = Fleet::start_cluster_on_network(3, &NAMES[..3]).await?;
+    let (mut users, jids) = fleet.log_in_contacts(&NAMES[..3]).await?;
+    let marks: Vec<_> = users.iter_mut().map(TestUser::mark).collect();
+    let ids_before = node_ids(&fleet)?;
+
+    for number in [fleet.follower()?, fleet.leader()?] {
+        fleet.partition(&[number])?;
+        let heal = async {
+            tokio::time::sleep(HICCUP).await;
+            fleet.heal_partition(&[number])
+        };
+        tokio::try_join!(heal, all_exchange_messages(&mut users))?;
+        tokio::time::sleep(AFTERMATH).await;
+    }
+
+    expect_only_lost(&mut users, &marks, &[], &jids).await?;
+    ensure!(node_ids(&fleet)? == ids_before, "a node was expelled");
+    fleet.finish()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -13,10 +13,11 @@ use tokio::task::block_in_place;
 
 use crate::{
     TIMEOUT,
+    acked_messages::AckClient,
     fleet::Fleet,
     net::Peer,
-    tokens,
-    user::{PASSWORD, TestUser, all_exchange_messages},
+    resume, tokens,
+    user::{PASSWORD, TestUser, all_exchange_messages, body, chat},
 };
 
 /// Long enough for every node to have polled the latest changes.
@@ -30,6 +31,52 @@ async fn users_log_in_while_database_is_stopped() -> Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn users_log_in_while_database_hangs() -> Result<()> {
     log_in_during_outage(Server::freeze, Server::unfreeze).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn chat_continues_across_login_logout_and_resumption() -> Result<()> {
+    let mut database = block_in_place(|| Server::start(Kind::Postgres, Durability::Relaxed))?;
+    let mut fleet = Fleet::prepare_on(&database.url(), 3)?;
+    fleet.bootstrap(&["romeo", "juliet"]).await?;
+    tokio::time::sleep(POLL_TIME).await;
+    let mut desk = fleet.go_online(1, "romeo").await?;
+    let mut phone = resume::go_online(fleet.address(2)?).await?;
+    let mut juliet = fleet.go_online(3, "juliet").await?;
+    juliet.send_message_to(&mut desk).await?;
+    block_in_place(|| database.stop())?;
+    for node in 1..=3 {
+        block_in_place(|| until_readiness(fleet.server(node)?, 200, "degraded"))?;
+    }
+
+    let (mut tablet, _) = fleet.go_online_with_retries(3, "romeo").await?;
+    juliet.send_message_to(&mut tablet).await.context("after a login")?;
+    tablet.send_message_to(&mut juliet).await.context("after a login")?;
+
+    // The desk logged in first, so its node hands over the account.
+    desk.log_out().await?;
+    juliet.send_message_to(&mut tablet).await.context("after a logout")?;
+    tablet.send_message_to(&mut juliet).await.context("after a logout")?;
+    tablet.log_out().await?;
+
+    // Resume on the same node, and then on another.
+    for (number, node) in [(1_u32, 2), (2, 1)] {
+        let lost = phone.drop_connection();
+        juliet.send(chat(&lost.jid, &number.to_string())).await;
+        phone = resume::resume(lost, fleet.address(node)?).await?;
+        let received = phone.bodies(1).await;
+        ensure!(received == [number], "after resuming on n{node}: {received:?}");
+    }
+    phone.send(&chat(&juliet.jid, "resumed")).await;
+    let is_reply = |it: &Element| body(it).as_deref() == Some("resumed");
+    juliet.expect("the reply", TIMEOUT, is_reply).await?;
+
+    let mut juliet = AckClient::enable(juliet).await?;
+    juliet.send_tracked(&phone.jid).await;
+    let early = juliet.expect_acknowledged(POLL_TIME).await;
+    ensure!(early.is_err(), "acknowledged without a commit");
+    block_in_place(|| database.restart())?;
+    juliet.expect_acknowledged(TIMEOUT).await?;
+    fleet.finish()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

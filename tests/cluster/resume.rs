@@ -162,7 +162,8 @@ async fn bind(wire: &mut Wire) -> Result<()> {
     }
 }
 
-async fn go_online(address: SocketAddr) -> Result<SmClient> {
+/// Logs Romeo in with a resumable stream.
+pub(crate) async fn go_online(address: SocketAddr) -> Result<SmClient> {
     let account = format!("romeo@{DOMAIN}").parse::<Jid>()?;
     let login = match Connect::DirectTls(address).log_in(&account, PASSWORD).await {
         Ok(unbound) => unbound.bind("orchard").await,
@@ -174,7 +175,8 @@ async fn go_online(address: SocketAddr) -> Result<SmClient> {
     Ok(SmClient::enable(client).await)
 }
 
-async fn resume(lost: ResumeState, address: SocketAddr) -> Result<SmClient> {
+/// Resumes Romeo's stream on the node at `address`.
+pub(crate) async fn resume(lost: ResumeState, address: SocketAddr) -> Result<SmClient> {
     let mut wire = log_in(address).await?;
     let reply = lost.request_resume_on(&mut wire).await;
     ensure!(reply.is("resumed", ns::STREAM_MANAGEMENT), "{}", reply.to_xml());
