@@ -10,7 +10,7 @@ use protocol::{
 use testkit::{test_cluster::ClusterHarness, test_router::Client};
 use tokio::time::timeout;
 
-use crate::cluster::offline::{pin_sequencer, romeo};
+use crate::cluster::offline::{pin_sequencer, romeo, romeo_and_juliet};
 
 const JULIET: &str = "juliet@localhost";
 const ROMEO: &str = "romeo@localhost";
@@ -48,6 +48,25 @@ async fn devices_see_archive_order_despite_cut_link() {
         assert_eq!(messages(&mut desk), on_phone, "sequencer {sequencer}");
         assert_eq!(archive(&mut desk).await, on_phone, "sequencer {sequencer}");
     }
+}
+
+#[tokio::test]
+async fn message_between_single_device_accounts_takes_one_hop() {
+    let (cluster, mut romeo, mut juliet) = romeo_and_juliet(3).await;
+    // The first message also records the correspondent.
+    romeo.sends(&chat(JULIET, 1)).await;
+    cluster.settle().await;
+
+    let before = cluster.frames_sent();
+    cluster.cut(2, 1);
+    romeo.sends(&chat(JULIET, 2)).await;
+    cluster.settle().await;
+    assert_eq!(messages(&mut juliet), ["1", "2"]);
+
+    cluster.heal(2, 1);
+    cluster.settle().await;
+    assert_eq!(romeo.handled(), 2);
+    assert_eq!(cluster.frames_sent() - before, 2, "the message and its confirmation");
 }
 
 #[tokio::test]
