@@ -110,6 +110,26 @@ async fn removal_of_ended_session_does_not_reach_its_successor_on_another_node()
     }
 }
 
+#[tokio::test]
+async fn new_session_does_not_receive_departure_of_its_predecessor() {
+    let Coven { cluster, bob, .. } = Coven::open().await;
+    cluster.cut(2, 1);
+    // This session keeps the account on node 2, so that the login does not wait for the link.
+    let _other_device = cluster.harness(2).client("bob@localhost/b").await;
+    bob.leaves().await;
+    cluster.settle().await;
+    let mut bob = join_on_node(&cluster, 2, "bob").await;
+    cluster.heal(2, 1);
+    cluster.settle().await;
+
+    let self_presence: Vec<String> = std::iter::from_fn(|| bob.next_stanza())
+        .map(|stanza| stanza.to_xml())
+        .filter(|xml| xml.contains("<status code='110'/>"))
+        .collect();
+    assert_eq!(self_presence.len(), 1, "{self_presence:?}");
+    assert!(!self_presence[0].contains("type='unavailable'"), "{self_presence:?}");
+}
+
 /// Each node receives a message once, regardless of how many occupants it has.
 #[tokio::test]
 async fn message_costs_one_frame_per_node() {
