@@ -198,13 +198,17 @@ impl Deployment for Processes {
             _ => bail!("{fault:?} occurs only in simulation"),
         }
 
-        if self.active_faults.is_empty() && !self.pending_restarts.is_empty() {
+        // A restart takes seconds, during which the history would still show any other fault as active.
+        if matches!(fault, Fault::Crash(_) | Fault::Shutdown(_)) && self.active_faults.is_empty() {
             self.restart_pending_nodes()?;
         }
         Ok(())
     }
 
     async fn recover(&mut self) -> Result<()> {
+        if !self.pending_restarts.is_empty() {
+            self.restart_pending_nodes()?;
+        }
         if std::mem::take(&mut self.needs_new_standby) {
             self.database.pair()?.rebuild_standby()?;
         }
