@@ -58,7 +58,9 @@ impl Readiness {
             .collect()
     }
 
-    fn accepts_clients(&self) -> bool {
+    /// Returns whether the readiness probe passes, which it does even if subsystems are degraded.
+    #[must_use]
+    pub fn accepts_clients(&self) -> bool {
         self.lock().values().all(|reason| reason.accepts_clients)
     }
 
