@@ -70,8 +70,13 @@ impl CustomCommand for Status {
 impl Report {
     fn problems(&self) -> Vec<&'static str> {
         let has_serious_warning = self.warnings.iter().any(|warning| warning.severity == Severity::Bad);
+        let readiness = if self.server.is_degraded {
+            "the server is degraded"
+        } else {
+            "the server is not ready"
+        };
         let problems = [
-            (!self.server.not_ready.is_empty()).then_some("the server is not ready"),
+            (!self.server.not_ready.is_empty()).then_some(readiness),
             has_serious_warning.then_some("there are serious warnings: see hearth warning list"),
             self.self_test
                 .has_serious_failure()
@@ -88,10 +93,11 @@ impl Report {
             server.node,
             format_timestamp(server.started_at)
         );
+        let state = if server.is_degraded { "DEGRADED" } else { "NO" };
         let not_ready = server
             .not_ready
             .iter()
-            .map(|check| format!("NO: {}: {}", check.part, check.reason));
+            .map(|check| format!("{state}: {}: {}", check.part, check.reason));
         let sections = [
             section("Hearth", [version], ""),
             section("Ready", not_ready, "yes"),

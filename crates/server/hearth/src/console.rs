@@ -79,7 +79,7 @@ impl ServerControl for LocalServer {
     }
 
     fn info(&self) -> Server {
-        let reasons = self.readiness.reasons().into_iter();
+        let reasons = self.readiness.reasons();
         Server {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             node: self.node.clone(),
@@ -88,7 +88,9 @@ impl ServerControl for LocalServer {
             database: String::new(),
             listeners: listeners(&self.addresses),
             certificates: self.health.describe(&self.certificates),
+            is_degraded: !reasons.is_empty() && self.readiness.accepts_clients(),
             not_ready: reasons
+                .into_iter()
                 .map(|(part, reason)| NotReady {
                     part: part.to_owned(),
                     reason,

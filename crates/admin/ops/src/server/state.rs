@@ -32,8 +32,11 @@ pub struct Server {
     pub listeners: Vec<Listener>,
     /// TLS certificates for those hosts.
     pub certificates: Vec<Certificate>,
-    /// Reasons a load balancer should not route clients to this node. Empty if it is ready.
+    /// Reasons why this node is not ready or is degraded. Empty if it is healthy.
     pub not_ready: Vec<NotReady>,
+    /// Whether the node has problems but still accepts clients, so load balancers should keep it in rotation.
+    #[serde(default)]
+    pub is_degraded: bool,
 }
 
 /// An open listener.
@@ -168,6 +171,7 @@ impl ServerControl for NoServer {
             database: String::new(),
             listeners: Vec::new(),
             certificates: Vec::new(),
+            is_degraded: false,
             not_ready: vec![NotReady {
                 part: "server".to_owned(),
                 reason: OpsError::NotRunning.to_string(),

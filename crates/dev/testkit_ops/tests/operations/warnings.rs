@@ -43,6 +43,7 @@ impl ServerControl for FakeServer {
             listeners: Vec::new(),
             certificates: self.certificates.clone(),
             not_ready: Vec::new(),
+            is_degraded: false,
             hosts: Vec::new(),
         }
     }

@@ -28,9 +28,11 @@ pub(crate) async fn run(config: &Config, output: Output) -> Result<(), Failure> 
     if server.not_ready.is_empty() {
         return output.print(&json!({ "status": "ready" }), "ready");
     }
+
+    let state = if server.is_degraded { "degraded" } else { "not ready" };
     let reasons = server.not_ready.iter();
     let reasons: Vec<String> = reasons
-        .map(|problem| format!("not ready: {}: {}", problem.part, problem.reason))
+        .map(|problem| format!("{state}: {}: {}", problem.part, problem.reason))
         .collect();
     Err(Failure::Operation(reasons.join("\n")))
 }
