@@ -55,6 +55,7 @@ async fn block_writes(inject: &str, heal: &str, reason: &str) -> Result<()> {
     let names_reason = || {
         let error = server.home().hearth(&["health"], "").err().context("still healthy")?;
         ensure!(format!("{error:#}").contains(reason), "{error:#}");
+        ensure!(format!("{error:#}").contains("degraded: database"), "{error:#}");
         Ok(())
     };
     block_in_place(|| until(names_reason))?;
