@@ -92,6 +92,11 @@ impl Operation for ShowServer {
         let mut server = cx.server.live.info();
         if let Role::Host(own) = cx.actor.role() {
             server.certificates.retain(|certificate| certificate.covers(own));
+        } else if let Some(check) = server.not_ready.iter_mut().find(|check| check.part == "cluster")
+            && let Some(problem) = cx.clustering.live.local_state().problem
+        {
+            // The problem can name peers, so neither host administrators nor the unauthenticated `/readyz` get it.
+            check.reason = format!("{}: {problem}", check.reason);
         }
         Ok(Server {
             database: cx.storage.kind().name().to_owned(),
