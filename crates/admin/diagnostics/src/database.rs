@@ -102,7 +102,7 @@ pub(super) async fn check(deployment: &Deployment, is_running: bool) -> Database
         Err(_) => report(Finding::error(
             SUBJECT,
             text!("{shown} did not respond within {secs} s", secs = TIMEOUT.as_secs()),
-            text!("check the hostname and port, and any firewalls between this machine and the database"),
+            text!("check the database for table locks or overload, and check any proxy in front of it"),
         )),
     }
 }
