@@ -341,6 +341,7 @@ fn step_description(found: &TracedStep) -> Text {
         Step::StoredOffline => text!("stored as an offline message, because no device is online"),
         Step::Held => text!("held, because the sender is a stranger to the recipient"),
         Step::Released => text!("released from hold"),
+        Step::Duplicate => text!("discarded as a resend, because the original is already stored"),
         Step::Waiting => text!("waiting for a device that is disconnected or hibernating"),
         Step::Sent => text!("sent to a device"),
         Step::SentAsCarbon if found.is_for_sender => text!("sent as a carbon to another of the sender's devices"),

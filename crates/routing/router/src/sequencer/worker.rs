@@ -118,7 +118,14 @@ async fn look_up(router: &Arc<Router>, account: &Jid, jobs: Vec<Job>) {
 async fn run(router: &Arc<Router>, account: &Jid, job: Job, writer: Option<u64>) {
     let reply = Reply::new(router, account, &job);
     match job.lookup {
-        Some(Lookup::Committed) => return reply.finish(Outcome::Done),
+        Some(Lookup::Committed) => {
+            if matches!(job.submission.role, Role::Recipient(_))
+                && let Ok(stanza) = Stanza::parse(&job.submission.stanza)
+            {
+                router.tracer.trace(&stanza, crate::Step::Duplicate);
+            }
+            return reply.finish(Outcome::Done);
+        }
         Some(Lookup::Queued) => return reply.finish(Outcome::InDoubt),
         Some(Lookup::New) | None => {}
     }

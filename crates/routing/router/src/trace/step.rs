@@ -68,6 +68,8 @@ steps! {
     Held = 14 "held",
     /// Released after being held.
     Released = 15 "released",
+    /// Discarded as a resend of a message that is already stored for the recipient.
+    Duplicate = 16 "duplicate",
     /// Queued for a disconnected session.
     Waiting = 20 "waiting",
     /// Written to a session's connection.
