@@ -208,7 +208,9 @@ impl Primary {
             return self.open(0).await;
         }
         let active_index = self.active.lock().index;
+        // During an outage, trying the active endpoint on its own first would only delay the discovery of a promotion.
         if let Some(index) = active_index
+            && self.last_error().is_none()
             && let Ok(Ok(candidate)) = timeout(PROBE_TIMEOUT, self.open_writable(index)).await
         {
             return Ok(candidate);
