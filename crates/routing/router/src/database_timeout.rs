@@ -30,3 +30,9 @@ pub fn database_stanza_error(operation: &str, error: &StorageError) -> StanzaErr
     )
     .with_type(protocol::ErrorType::Wait)
 }
+
+/// Returns whether the database is down rather than merely slow. Only an outage justifies delivering out of order.
+pub(crate) fn is_outage(storage: &storage::Storage) -> bool {
+    let log = storage.log();
+    !log.is_progressing() && (log.is_stalled() || storage.is_unavailable())
+}

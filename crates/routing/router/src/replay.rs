@@ -21,14 +21,18 @@ use std::{
 
 use protocol::Stanza;
 use storage::{LogId, Storage};
+use tokio::time::{Instant, sleep};
 
 use crate::{
     Account, Accounts, ClusterState, Core, Features, Forwarder, Router, Session, SessionDirectory,
-    inbox::RemainingMessages,
+    database_timeout::is_outage, inbox::RemainingMessages,
 };
 
 /// Maximum time to hold back new messages while waiting for a peer to report which stored messages may be replayed.
-const MAX_PEER_WAIT: Duration = Duration::from_secs(10);
+const MAX_PEER_WAIT: Duration = Duration::from_secs(60);
+/// The same limit while this node or that peer cannot write to the database.
+const MAX_OUTAGE_WAIT: Duration = Duration::from_secs(10);
+const PEER_WAIT_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The outcome of replaying one page of stored messages.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -37,7 +41,7 @@ pub enum ReplayOutcome {
     Complete,
     /// The page is full and ends with the message that has this ID. More messages may follow.
     Partial(LogId),
-    /// A peer has yet to respond. The router retries the replay.
+    /// A peer or a slow database has yet to respond. The router retries the replay.
     AwaitingPeer,
     /// The log could not be read. The router retries the replay.
     Failed,
@@ -193,14 +197,14 @@ impl Replayer {
             .store(outcome != ReplayOutcome::Failed, Ordering::Relaxed);
 
         session.set_replay_pending(matches!(outcome, ReplayOutcome::Partial(_)));
-        let is_new_wait = session.inbox.remaining() != RemainingMessages::Unknown;
+        let is_new_wait = session.inbox.peer_wait_start().is_none();
         session.inbox.set_remaining(match outcome {
             ReplayOutcome::Complete | ReplayOutcome::Failed => RemainingMessages::Nothing,
             ReplayOutcome::Partial(last) => RemainingMessages::After(Some(last)),
             ReplayOutcome::AwaitingPeer => RemainingMessages::Unknown,
         });
-        if outcome == ReplayOutcome::AwaitingPeer && is_new_wait {
-            tokio::spawn(expire_peer_wait(session.clone()));
+        if is_new_wait && let Some(start) = session.inbox.peer_wait_start() {
+            tokio::spawn(expire_peer_wait(self.storage.clone(), session.clone(), start));
         }
     }
 
@@ -229,7 +233,7 @@ impl Replayer {
 
     /// Replays the account's stored messages ahead of those that `holds` are keeping back.
     pub(crate) async fn replay_before(&self, router: &Arc<Router>, account: &Account, mut holds: Vec<HoldGuard>) {
-        if self.storage.log().is_stalled() {
+        if is_outage(&self.storage) {
             holds.clear();
         }
         let _lock = account.delivery_lock().await;
@@ -254,8 +258,13 @@ impl Replayer {
     }
 }
 
-/// Releases a session's new messages if they are still waiting on a peer after [`MAX_PEER_WAIT`].
-async fn expire_peer_wait(session: Arc<Session>) {
-    tokio::time::sleep(MAX_PEER_WAIT).await;
-    session.inbox.stop_waiting_for_peer();
+/// Releases a session's new messages if the wait that began at `start` lasts too long.
+async fn expire_peer_wait(storage: Storage, session: Arc<Session>, start: Instant) {
+    sleep(MAX_OUTAGE_WAIT).await;
+    while session.inbox.peer_wait_start() == Some(start) {
+        if start.elapsed() >= MAX_PEER_WAIT || session.backlog.is_stuck() || is_outage(&storage) {
+            return session.inbox.stop_waiting_for_peer();
+        }
+        sleep(PEER_WAIT_POLL_INTERVAL).await;
+    }
 }

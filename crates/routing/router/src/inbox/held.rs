@@ -10,6 +10,7 @@ use std::{collections::VecDeque, mem};
 
 use protocol::{Kind, Stanza};
 use storage::LogId;
+use tokio::time::Instant;
 
 use super::{DeferredQueue, Delivery, EnqueueError, Inbox, InboxEntry, State, shared::StateGuard, wake};
 use crate::message_rules::is_archive_result;
@@ -33,6 +34,8 @@ pub(super) struct HeldMessages {
     /// Number of tasks that are currently holding messages back.
     hold_count: usize,
     remaining: RemainingMessages,
+    /// When `remaining` became [`RemainingMessages::Unknown`].
+    peer_wait_start: Option<Instant>,
     /// Whether the wait for a peer's response has timed out, so that it no longer holds up new messages.
     is_overdue: bool,
     /// Whether the session has already requested the remaining rows.
@@ -111,9 +114,17 @@ impl Inbox {
         let mut state = self.state.lock();
         // If a retry still has no response from the peer, it must not restart a wait that has already timed out.
         state.held.is_overdue &= state.held.remaining == remaining;
+        if state.held.remaining != remaining {
+            state.held.peer_wait_start = (remaining == RemainingMessages::Unknown).then(Instant::now);
+        }
         state.held.remaining = remaining;
         state.held.is_requested = false;
         self.release_held(state);
+    }
+
+    /// Returns when the current wait for a peer began, if there is one.
+    pub(crate) fn peer_wait_start(&self) -> Option<Instant> {
+        self.state.lock().held.peer_wait_start
     }
 
     /// Stops holding messages back while a peer fails to respond. Later retries do not hold them either, until a replay
@@ -142,6 +153,7 @@ impl Inbox {
         let is_postponed = state.held.is_disconnected || state.held.has_more_pages();
         if is_postponed {
             state.held.remaining = RemainingMessages::After(None);
+            state.held.peer_wait_start = None;
         }
         is_postponed
     }

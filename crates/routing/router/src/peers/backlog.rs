@@ -122,6 +122,11 @@ impl Backlog {
         }
     }
 
+    /// Returns whether a peer last reported that it cannot write to the database.
+    pub(crate) fn is_stuck(&self) -> bool {
+        self.0.lock().is_stuck
+    }
+
     /// Returns whether it is still worth waiting for the required rows.
     fn may_progress(&self) -> bool {
         let state = self.0.lock();

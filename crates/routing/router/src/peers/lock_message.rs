@@ -146,6 +146,11 @@ impl Replayer {
     ) -> Result<Vec<(LogId, Option<StoredMessage>)>, LockError> {
         let result = match tokio::time::timeout(DATABASE_TIMEOUT, self.read_and_lock(router, session, cursor)).await {
             Ok(result) => result,
+            // The database is only slow, so newer messages keep waiting.
+            Err(_) if self.storage.log().is_progressing() => {
+                self.schedule_replay(router, &session.account, RETRY_DELAY);
+                Err(LockError::RetryLater(FlushStatus::Soon))
+            }
             Err(_) => Err(StorageError::timed_out("failed to read messages within 5 seconds").into()),
         };
         if let Err(LockError::Storage(_)) = &result {

@@ -17,12 +17,12 @@ use tokio::time::sleep;
 
 use super::Sequencer;
 use crate::{
-    Delivery, GUARANTEED_INBOX_BYTES, InboxEntry, Router, Session, read_stored, replay::HoldGuard, should_carbon_copy,
-    with_database_timeout,
+    Delivery, GUARANTEED_INBOX_BYTES, InboxEntry, Router, Session, database_timeout::is_outage, read_stored,
+    replay::HoldGuard, should_carbon_copy, with_database_timeout,
 };
 
 const RETRY_DELAY: Duration = Duration::from_millis(250);
-/// Time after which an unlikely gap stops holding up new messages, provided that the database is stalled.
+/// Time after which an unlikely gap stops holding up new messages, provided that the database is down.
 const OUTAGE_GRACE: Duration = Duration::from_secs(1);
 const PAGE_ROWS: u32 = 200;
 /// Maximum number of messages in a gap. A client that has missed more must start a new session and catch up.
@@ -242,12 +242,12 @@ pub(super) fn open(router: &Arc<Router>, session: &Arc<Session>, risk: GapRisk) 
 
 /// Lets new messages pass an unlikely gap while the database is unavailable. Never completes.
 async fn release_during_outage(router: &Router, session: &Session) {
-    let mut was_stalled = router.storage.log().is_stalled();
+    let mut was_down = is_outage(&router.storage);
     loop {
         sleep(OUTAGE_GRACE).await;
-        let is_stalled = router.storage.log().is_stalled();
-        if std::mem::replace(&mut was_stalled, is_stalled)
-            && is_stalled
+        let is_down = is_outage(&router.storage);
+        if std::mem::replace(&mut was_down, is_down)
+            && is_down
             && let Some(gap) = &mut session.position.0.lock().gap
             && gap.risk == GapRisk::Unlikely
             && std::mem::take(&mut gap.is_holding)

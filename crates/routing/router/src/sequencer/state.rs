@@ -3,6 +3,7 @@
 use std::{
     collections::{HashMap, VecDeque},
     mem,
+    pin::pin,
     sync::Arc,
     time::Duration,
 };
@@ -21,14 +22,13 @@ use super::{
 };
 use crate::{
     Peers, Router, Sessions, Standalone,
+    database_timeout::is_outage,
     peers::frame::{self, Frame},
     replay::HoldGuard,
 };
 
 /// Delay before a submission that is in doubt is made again.
 const RETRY_DELAY: Duration = Duration::from_millis(250);
-/// Maximum time for which a grant waits for this node's offline messages to be committed.
-const GRANT_FLUSH_TIMEOUT: Duration = Duration::from_secs(3);
 /// Stands for this node in submissions to itself, whose outcomes must survive a change of incarnation.
 pub(super) const LOCAL: u64 = u64::MAX;
 
@@ -290,7 +290,8 @@ impl State {
         });
         let has_backlog = backlog.is_some();
         let grant = SequencerMessage::Lock(LockMessage::Grant { round, has_backlog });
-        let Some(account) = backlog.filter(|account| log.has_queued(account.id.into()) && !log.is_stalled()) else {
+        let Some(account) = backlog.filter(|account| log.has_queued(account.id.into()) && !is_outage(&router.storage))
+        else {
             send(router, &*self.peers, node, &jid, grant);
             return;
         };
@@ -299,7 +300,8 @@ impl State {
         router.cluster_state.spawn({
             let router = router.clone();
             async move {
-                let _ = timeout(GRANT_FLUSH_TIMEOUT, router.storage.log().flush_owner(account.id.into())).await;
+                let mut flush = pin!(router.storage.log().flush_owner(account.id.into()));
+                while timeout(RETRY_DELAY, &mut flush).await.is_err() && !is_outage(&router.storage) {}
                 send(&router, &*peers, node, &jid, grant);
             }
         });
