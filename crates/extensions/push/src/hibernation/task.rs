@@ -115,7 +115,7 @@ impl HibernationTask {
         // Do not let a clock that has jumped ahead expire the session.
         let now = SystemClock.now().min(router.storage().clock().content_time());
         let elapsed = Duration::try_from(now.duration_since(since)).unwrap_or_default();
-        session.inbox.set_hibernating(true);
+        session.inbox.hibernate();
         base::metrics::SESSIONS_HIBERNATING.increment();
         Self {
             router: router.clone(),
@@ -470,10 +470,10 @@ impl HibernatedSession for HibernationTask {
 
     fn wake(mut self: Box<Self>) -> VecDeque<Delivery> {
         self.room_buffer.discard();
-        self.session.inbox.set_hibernating(false);
         self.set_disconnection(None);
         hibernation_state(&self.session).lock().handover_request = None;
-        self.into_backlog()
+        let backlog = self.take_backlog();
+        self.session.inbox.end_hibernation(backlog)
     }
 
     fn into_backlog(mut self: Box<Self>) -> VecDeque<Delivery> {

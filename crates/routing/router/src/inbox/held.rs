@@ -8,7 +8,7 @@
 
 use std::{collections::VecDeque, mem};
 
-use protocol::{Kind, Stanza};
+use protocol::{Kind, MessageType, Stanza};
 use storage::LogId;
 use tokio::time::Instant;
 
@@ -167,11 +167,43 @@ impl Inbox {
         wake(waker);
     }
 
-    /// Sets whether the session is hibernating. While it is, new messages do not wait for the remaining stored ones.
-    pub fn set_hibernating(&self, is_hibernating: bool) {
+    /// Marks the session as hibernating, so that new messages no longer wait for the remaining stored ones.
+    pub fn hibernate(&self) {
         let mut state = self.state.lock();
-        state.held.is_hibernating = is_hibernating;
+        state.held.is_hibernating = true;
         self.release_held(state);
+    }
+
+    /// Ends hibernation. `backlog` holds the stanzas that the session has taken from the inbox meanwhile.
+    ///
+    /// Returns those that can be sent at once. If a replay is due, direct messages are held back again instead, so that
+    /// it can merge them with older stored ones.
+    pub fn end_hibernation(&self, backlog: VecDeque<Delivery>) -> VecDeque<Delivery> {
+        let mut state = self.state.lock();
+        state.held.is_hibernating = false;
+        // The overflow is newer than the backlog, and would overtake it.
+        if !state.held.is_active() || !state.overflow.is_empty() {
+            return backlog;
+        }
+
+        let is_direct = |delivery: &Delivery| {
+            must_keep_order(&delivery.stanza) && delivery.stanza.kind != Kind::Message(MessageType::Groupchat)
+        };
+        state.queue_bytes = 0;
+        let unsent = backlog.into_iter().chain(mem::take(&mut state.queue));
+        let (direct, others): (VecDeque<_>, VecDeque<_>) = unsent.partition(is_direct);
+
+        let newer = mem::take(&mut state.held.queue);
+        let max_bytes = state.max_bytes();
+        for delivery in direct {
+            if let Err(delivery) = state.held.try_push(delivery, self.capacity, max_bytes) {
+                state.held.queue.push(InboxEntry::Stanza(delivery));
+            }
+        }
+        for entry in newer {
+            state.held.queue.push(entry);
+        }
+        others
     }
 
     /// Returns whether a new message would be delayed instead of reaching the client immediately.

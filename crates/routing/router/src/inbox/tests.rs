@@ -379,6 +379,20 @@ fn unresponsive_peer_delays_new_messages_only_once() {
 }
 
 #[test]
+fn hibernation_backlog_waits_for_older_stored_messages() {
+    let inbox = Inbox::new(16);
+    inbox.set_remaining(RemainingMessages::After(None));
+    inbox.hibernate();
+    inbox.push(row(4)).unwrap();
+
+    assert!(inbox.end_hibernation([row(1), row(3)].into()).is_empty());
+    inbox.replayed_up_to(LogId::from_raw(2));
+    inbox.push_replayed(row(2)).unwrap();
+    inbox.set_remaining(RemainingMessages::Nothing);
+    assert_eq!(drain(&inbox).0, ["1", "2", "3", "4"]);
+}
+
+#[test]
 fn held_queue_reserves_slots_for_unstored_messages() {
     let inbox = Inbox::new(4);
     inbox.hold_messages();
