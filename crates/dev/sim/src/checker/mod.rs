@@ -341,7 +341,8 @@ impl Checker<'_> {
                     highest.clear();
                 }
                 // Chat continues after a login while the offline messages cannot be read.
-                if is_offline_message && index.recent_faults(*at).into_iter().any(Fault::blocks_writes) {
+                let is_outage = |at| index.recent_faults(at).into_iter().any(Fault::blocks_writes);
+                if is_offline_message && (is_outage(*at) || is_outage(logins[&delivery.device])) {
                     continue;
                 }
             }
