@@ -82,6 +82,8 @@ impl Deployment for SimulatedCluster {
     }
 
     async fn recover(&mut self) -> Result<()> {
+        // A node that was paused until now still reports its old status.
+        sleep(Duration::from_millis(300)).await;
         let is_complete = || self.hosts.iter().all(|host| host.is_member(self.hosts.len()));
         wait_until(is_complete).await.context("the cluster did not recover")
     }
