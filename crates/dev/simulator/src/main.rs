@@ -25,6 +25,9 @@ use tracing_subscriber::filter::Targets;
 use scenario::{PlantedBug, Scenario};
 use simulation::Finding;
 
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 /// Checks the delivery guarantees on simulated clusters under random faults
 #[derive(Parser)]
 #[command(bin_name = "cargo xtask sim")]
