@@ -180,10 +180,7 @@ impl Replayer {
         }
 
         // Do not hold up new messages while the log is unreadable.
-        let _hold_guard = self
-            .is_log_readable
-            .load(Ordering::Relaxed)
-            .then(|| HoldGuard::new(session));
+        let _hold_guard = self.is_log_readable().then(|| HoldGuard::new(session));
         session.account.set_has_offline_messages(false);
         let outcome = if router.sequencer.defer_replay(&session.account.jid) {
             ReplayOutcome::AwaitingPeer
@@ -206,6 +203,10 @@ impl Replayer {
         if is_new_wait && let Some(start) = session.inbox.peer_wait_start() {
             tokio::spawn(expire_peer_wait(self.storage.clone(), session.clone(), start));
         }
+    }
+
+    pub(crate) fn is_log_readable(&self) -> bool {
+        self.is_log_readable.load(Ordering::Relaxed)
     }
 
     /// Returns whether another connected client of the account is partway through a replay.

@@ -28,6 +28,7 @@ use std::{
 };
 
 use storage::{LogId, StorageError, StoredMessage};
+use tokio::time::Instant;
 
 use super::{FlushStatus, in_flight_query::RemoteRowState};
 use crate::{Account, Replayer, Router, Session, database_timeout::DATABASE_TIMEOUT};
@@ -37,6 +38,9 @@ use crate::{Account, Replayer, Router, Session, database_timeout::DATABASE_TIMEO
 const RETRY_DELAY: Duration = Duration::from_secs(2);
 /// Delay before retrying a replay that stopped at a row in transit.
 const ARRIVAL_DELAY: Duration = Duration::from_millis(100);
+/// Time for which database errors may be due to a broken connection rather than an outage.
+const TRANSIENT_ERROR_GRACE: Duration = Duration::from_secs(3);
+const TRANSIENT_ERROR_DELAY: Duration = Duration::from_millis(100);
 /// Number of rows read per query.
 const PAGE_ROWS: u32 = 200;
 
@@ -144,7 +148,8 @@ impl Replayer {
         session: &Session,
         cursor: &mut LogCursor,
     ) -> Result<Vec<(LogId, Option<StoredMessage>)>, LockError> {
-        let result = match tokio::time::timeout(DATABASE_TIMEOUT, self.read_and_lock(router, session, cursor)).await {
+        let result = match tokio::time::timeout(DATABASE_TIMEOUT, self.read_with_retries(router, session, cursor)).await
+        {
             Ok(result) => result,
             // The database is only slow, so newer messages keep waiting.
             Err(_) if self.storage.log().is_progressing() => {
@@ -157,6 +162,24 @@ impl Replayer {
             self.schedule_replay(router, &session.account, RETRY_DELAY);
         }
         result
+    }
+
+    /// Retries briefly after a transient error, because a failed replay lets newer messages go first.
+    async fn read_with_retries(
+        &self,
+        router: &Arc<Router>,
+        session: &Session,
+        cursor: &mut LogCursor,
+    ) -> Result<Vec<(LogId, Option<StoredMessage>)>, LockError> {
+        let deadline = Instant::now() + TRANSIENT_ERROR_GRACE;
+        loop {
+            let result = self.read_and_lock(router, session, cursor).await;
+            let is_transient = matches!(&result, Err(LockError::Storage(error)) if error.is_transient());
+            if !is_transient || !self.is_log_readable() || self.storage.is_unavailable() || Instant::now() >= deadline {
+                return result;
+            }
+            tokio::time::sleep(TRANSIENT_ERROR_DELAY).await;
+        }
     }
 
     async fn read_and_lock(
