@@ -350,7 +350,9 @@ impl Checker<'_> {
             let is_overtaken = highest.values().any(|other| *other > position);
             let from_same_device = highest.entry(message.from).or_default();
             *from_same_device = position.max(*from_same_device);
-            if is_overtaken && !self.is_reflection_of_resend(delivery) && !index.is_unclustered(message.sent_at) {
+            // If a failover loses a fence, the expelled node can still commit its queued rows under their old IDs.
+            let is_exempt = index.is_unclustered(message.sent_at) || index.may_be_lost(message);
+            if is_overtaken && !self.is_reflection_of_resend(delivery) && !is_exempt {
                 let anomaly = match delivery.archive {
                     Entity::Room(_) => Anomaly::ReorderedRoomMessages,
                     Entity::User(_) if *from_same_device > position => Anomaly::ReorderedMessages,
