@@ -4,7 +4,10 @@
 //! the user belongs to. An entry is *granted* if an owner or admin created it, as opposed to, for example, a member who
 //! invited the user. Ungranted entries have tighter size limits and do not override a domain ban.
 
-use std::{collections::BTreeMap, iter::successors};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    iter::successors,
+};
 
 use base::limits::{Bound, Limit, Unit};
 use protocol::{Jid, xep::muc::Affiliation};
@@ -334,11 +337,25 @@ impl Affiliations {
 
     /// Returns the database changes relative to `before`: the rows to write and the JIDs to delete.
     pub(crate) fn changes_since(&self, before: &Self) -> (Vec<RoomAffiliation>, Vec<String>) {
+        self.changes_including(before, &[])
+    }
+
+    /// Like [`Self::changes_since`], but treats the entries for `assigned` as changed.
+    pub(crate) fn changes_including(&self, before: &Self, assigned: &[Jid]) -> (Vec<RoomAffiliation>, Vec<String>) {
+        let assigned: BTreeSet<&Jid> = assigned.iter().collect();
         let changed = self
             .entries
             .iter()
-            .filter(|(jid, entry)| before.entries.get(*jid) != Some(*entry));
-        let removed = before.entries.keys().filter(|jid| !self.entries.contains_key(*jid));
+            .filter(|(jid, entry)| before.entries.get(*jid) != Some(*entry) || assigned.contains(jid));
+        let unlisted = assigned
+            .iter()
+            .copied()
+            .filter(|jid| !before.entries.contains_key(*jid));
+        let removed = before
+            .entries
+            .keys()
+            .chain(unlisted)
+            .filter(|jid| !self.entries.contains_key(*jid));
         let changed = changed.map(|(jid, entry)| RoomAffiliation {
             jid: jid.as_str().to_owned(),
             affiliation: entry.affiliation.as_str().to_owned(),
@@ -487,6 +504,14 @@ mod tests {
         assert_eq!((changed.as_slice(), removed), (&expected[..], vec!["c@x".to_owned()]));
         let (all, _) = after.changes_since(&Affiliations::default());
         assert_eq!(Affiliations::from_rows(all), after);
+    }
+
+    #[test]
+    fn repeated_assignment_is_written_again() {
+        let affiliations = affiliations_with(&[("a@x", Affiliation::Owner), ("b@x", Affiliation::Outcast)]);
+        let (changed, removed) = affiliations.changes_including(&affiliations, &[jid("b@x"), jid("c@x")]);
+        assert_eq!(Vec::from_iter(changed.iter().map(|row| &row.jid)), ["b@x"]);
+        assert_eq!(removed, ["c@x"]);
     }
 
     #[test]

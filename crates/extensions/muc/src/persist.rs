@@ -195,7 +195,9 @@ pub(crate) async fn save(
     }
 
     if !Arc::ptr_eq(&before.affiliations, &after.affiliations) {
-        let (changed, removed) = after.affiliations.changes_since(&before.affiliations);
+        let (changed, removed) = after
+            .affiliations
+            .changes_including(&before.affiliations, &output.assigned_affiliations);
         // Both are empty if only inherited affiliations changed, since those are stored with the groups.
         if !changed.is_empty() || !removed.is_empty() {
             let jids = changed.iter().map(|row| &row.jid).chain(&removed);

@@ -93,6 +93,9 @@ pub(crate) struct RoomRequest<'a> {
 /// A request's effects other than changes to the room state.
 #[derive(Debug, Default)]
 pub(crate) struct Output {
+    /// Bare JIDs whose affiliation an administrator has set. These are written even if they look unchanged, because a
+    /// failover may just have lost the stored row.
+    pub(crate) assigned_affiliations: Vec<Jid>,
     /// Stanzas to send, in order.
     pub(crate) notifications: Vec<Notification>,
     /// Message to store before any notification is sent.

@@ -131,6 +131,7 @@ fn change_affiliation(request: &mut RoomRequest<'_>, item: &Item, affiliation: A
         actor: request.sender_nick(),
         ..Cause::default()
     };
+    request.output.assigned_affiliations.push(jid.clone());
     // §9.3 recommends inviting a new member, but clients such as Gajim and Dino already do, so the room does not.
     set(request, &jid, entry, &cause)
 }
