@@ -8,9 +8,12 @@
 //! Room stanzas may still be in flight through the previous node at that point. To keep them from being overtaken, the
 //! new node's relay buffers later stanzas until the previous node's relay confirms that it has delivered everything.
 //! Without that confirmation the session may have a gap, so it is removed from the room with status 333.
+//!
+//! A session can leave and return before the first confirmation arrives. Each stay then has its own buffer, because the
+//! stanzas in between are on another node.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     time::Duration,
 };
 
@@ -102,12 +105,13 @@ pub(crate) fn is_departure(stanza: &Stanza) -> bool {
 /// A relay's buffers for sessions that have just moved to this node.
 #[derive(Default)]
 pub(crate) struct ArrivalBuffers {
-    buffers: BTreeMap<Jid, Buffer>,
+    /// One buffer per unconfirmed move, oldest first. No queue is empty.
+    buffers: BTreeMap<Jid, VecDeque<Buffer>>,
     /// Sessions whose previous node finished delivering before this node learned of the move.
     early_confirmations: BTreeSet<Jid>,
 }
 
-/// Stanzas held back for one session, oldest first.
+/// Stanzas held back during one of a session's stays on this node, oldest first.
 #[derive(Default)]
 struct Buffer {
     stanzas: Vec<Stanza>,
@@ -123,7 +127,16 @@ impl ArrivalBuffers {
         if self.early_confirmations.remove(session) {
             return false;
         }
-        self.buffers.entry(session.clone()).or_default().deadline = Some(Instant::now() + ARRIVAL_TIMEOUT);
+
+        let deadline = Some(Instant::now() + ARRIVAL_TIMEOUT);
+        let buffers = self.buffers.entry(session.clone()).or_default();
+        match buffers.back_mut() {
+            Some(buffer) if buffer.next_node.is_none() => buffer.deadline = deadline,
+            _ => buffers.push_back(Buffer {
+                deadline,
+                ..Buffer::default()
+            }),
+        }
         true
     }
 
@@ -135,52 +148,61 @@ impl ArrivalBuffers {
         self.buffers.contains_key(session)
     }
 
-    /// Returns whether the session's latest move has timed out.
+    /// Returns whether the session's oldest unconfirmed move has timed out.
     pub(crate) fn is_overdue(&self, session: &Jid) -> bool {
-        let deadline = self.buffers.get(session).and_then(|buffer| buffer.deadline);
+        let deadline = self.buffers.get(session).and_then(|buffers| buffers.front()?.deadline);
         deadline.is_some_and(|deadline| deadline <= Instant::now())
     }
 
     /// Records that a session has moved on to `node`. Returns `false` if this node is not buffering for it.
     pub(crate) fn defer_confirmation(&mut self, session: &Jid, node: u64) -> bool {
-        let Some(buffer) = self.buffers.get_mut(session) else {
+        let Some(buffer) = self.buffers.get_mut(session).and_then(VecDeque::back_mut) else {
             return false;
         };
         buffer.next_node = Some(node);
         true
     }
 
-    /// Returns the node whose confirmation was deferred.
+    /// Returns the node whose confirmation was deferred first.
     pub(crate) fn next_node(&self, session: &Jid) -> Option<u64> {
-        self.buffers.get(session)?.next_node
+        self.buffers.get(session)?.front()?.next_node
     }
 
     /// Buffers `stanza`. Returns `false` if the session has no buffer, or its buffer is full.
     pub(crate) fn try_buffer(&mut self, session: &Jid, stanza: &Stanza) -> bool {
-        let Some(buffer) = self.buffers.get_mut(session) else {
+        let Some(buffers) = self.buffers.get_mut(session) else {
             return false;
         };
-        let bytes = buffer.bytes + stanza.size();
-        if buffer.stanzas.len() >= MAX_STANZAS || bytes > MAX_BYTES {
+        let count: usize = buffers.iter().map(|buffer| buffer.stanzas.len()).sum();
+        let bytes: usize = buffers.iter().map(|buffer| buffer.bytes).sum();
+        if count >= MAX_STANZAS || bytes + stanza.size() > MAX_BYTES {
             return false;
         }
-        buffer.bytes = bytes;
+
+        let Some(buffer) = buffers.back_mut() else { return false };
+        buffer.bytes += stanza.size();
         buffer.stanzas.push(stanza.clone());
         true
     }
 
-    /// Records that the session's previous node has finished delivering, and returns the buffered stanzas.
+    /// Confirms the session's oldest move, and returns the stanzas that were waiting for it.
     pub(crate) fn complete(&mut self, session: &Jid) -> Vec<Stanza> {
         if !self.buffers.contains_key(session) && self.early_confirmations.len() < MAX_EARLY_CONFIRMATIONS {
             self.early_confirmations.insert(session.clone());
+        }
+        if let Some(buffers) = self.buffers.get_mut(session)
+            && buffers.len() > 1
+            && let Some(oldest) = buffers.pop_front()
+        {
+            return oldest.stanzas;
         }
         self.end(session)
     }
 
     /// Stops buffering for `session` and returns the buffered stanzas.
     pub(crate) fn end(&mut self, session: &Jid) -> Vec<Stanza> {
-        let buffer = self.buffers.remove(session);
-        buffer.map(|buffer| buffer.stanzas).unwrap_or_default()
+        let buffers = self.buffers.remove(session).unwrap_or_default();
+        buffers.into_iter().flat_map(|buffer| buffer.stanzas).collect()
     }
 }
 

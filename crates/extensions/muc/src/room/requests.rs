@@ -73,7 +73,8 @@ impl Room {
             return self.send_ack(node, request_id.number);
         }
         // Trust a fresh arrival over the local session table: the new node may learn of a move before this node does.
-        let may_be_stale = request.is_retry && current_node == recorded_node;
+        // One that only marks the session as stored announces no move, and may come from a node that it has since left.
+        let may_be_stale = (request.is_retry || marks_persisted(stanza)) && current_node == recorded_node;
         if is_elsewhere && (current_node == Some(node) || is_arrival(stanza) && !may_be_stale) {
             self.move_session(&sender, node);
         }
