@@ -232,6 +232,24 @@ mod tests {
     }
 
     #[test]
+    fn each_stay_waits_for_its_own_confirmation() {
+        let carol: Jid = "carol@localhost/a".parse().unwrap();
+        let stanza = Stanza::message(MessageType::Groupchat);
+        let mut arrivals = ArrivalBuffers::default();
+        for node in 2..5 {
+            assert!(arrivals.begin(&carol));
+            assert!(arrivals.try_buffer(&carol, &stanza));
+            assert!(arrivals.defer_confirmation(&carol, node));
+        }
+
+        for node in 2..5 {
+            assert_eq!(arrivals.next_node(&carol), Some(node));
+            assert_eq!(arrivals.complete(&carol).len(), 1);
+        }
+        assert!(arrivals.is_empty());
+    }
+
+    #[test]
     fn buffer_is_bounded() {
         let carol: Jid = "carol@localhost/a".parse().unwrap();
         let stanza = Stanza::message(MessageType::Groupchat);
