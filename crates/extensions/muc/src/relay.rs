@@ -600,7 +600,8 @@ impl Relay {
                         continue;
                     }
                 }
-                let is_withheld = stanza.kind == Kind::Message(MessageType::Groupchat) && detached.contains(&recipient);
+                let is_withheld =
+                    detached.contains(&recipient) && is_withheld_while_detached(&self.cx, &recipient, stanza);
                 if is_withheld || self.slow_readers.contains(&recipient) || self.hold_back(&recipient, stanza).await {
                     continue;
                 }
@@ -717,6 +718,16 @@ impl Relay {
             self.shared
                 .send(&self.cx, node, &self.room, Payload::Delivered(session));
         }
+    }
+}
+
+/// Returns whether a detached session must not receive `stanza` through this node.
+fn is_withheld_while_detached(cx: &Context, session: &Jid, stanza: &Stanza) -> bool {
+    match stanza.kind {
+        Kind::Message(MessageType::Groupchat) => true,
+        // The room catches a session up from its own node's record, which would not reflect this presence.
+        Kind::Presence(PresenceType::Available | PresenceType::Unavailable) => !is_present(cx, session),
+        _ => false,
     }
 }
 

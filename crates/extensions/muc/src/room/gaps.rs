@@ -8,6 +8,8 @@
 //! - its node rejoins the cluster and reports a position;
 //! - it joins again and requests what it needs; or
 //! - it times out and is removed with status 333, which prompts its client to rejoin and query the archive.
+//!
+//! Meanwhile, it receives presence only through its own node's relay, whose record must match what it has seen.
 
 use std::{sync::Arc, time::Duration};
 
