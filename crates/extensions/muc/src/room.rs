@@ -131,6 +131,10 @@ pub(crate) struct Room {
     durable_occupants: DurableOccupants,
     /// Sessions stored by the previous owner node. Consumed when the takeover completes.
     stored_sessions: Vec<StoredSession>,
+    /// This node's ID when the task started. The room keeps running under a new ID when clustering is enabled.
+    initial_node: u64,
+    /// Sessions that are detached only because this node's ID changed. The local relay still knows their position.
+    renumbered_sessions: Vec<Jid>,
     /// Stanzas that failed nodes never delivered.
     missed_deliveries: MissedDeliveries,
     /// Messages queued for members who are not in the room.
@@ -188,6 +192,8 @@ impl Room {
             visits: VisitTracker::new(&shared.visit_log),
             durable_occupants: DurableOccupants::default(),
             stored_sessions: Vec::new(),
+            initial_node: cx.node(),
+            renumbered_sessions: Vec::new(),
             missed_deliveries: MissedDeliveries::default(),
             absent_queue: AbsentMemberQueue::default(),
             has_stale_groups: false,

@@ -198,6 +198,13 @@ impl Room {
             let notifications = announce_new_occupants(&before, &self.state);
             self.publish(&before, self.cx.storage().log().next_id(), notifications, &[], &[]);
         }
+        if node == self.cx.node() {
+            for session in std::mem::take(&mut self.renumbered_sessions) {
+                if record.sessions.contains_key(&session) {
+                    self.durable_occupants.mark_adopted(&session);
+                }
+            }
+        }
         self.synchronize(node, &record, &older_messages);
         self.remove_unadopted_sessions().await;
     }
@@ -340,6 +347,9 @@ impl Room {
             self.send(node, Payload::Moved { session });
         } else if !is_remote(&self.cx, session) && !self.durable_occupants.is_detached(session) {
             self.durable_occupants.detach(session, RECOVERY_TIMEOUT);
+            if from == self.initial_node && node == self.cx.node() {
+                self.renumbered_sessions.push(session.clone());
+            }
         }
 
         let before = self.state.clone();
