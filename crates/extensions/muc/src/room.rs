@@ -135,6 +135,8 @@ pub(crate) struct Room {
     initial_node: u64,
     /// Sessions that are detached only because this node's ID changed. The local relay still knows their position.
     renumbered_sessions: Vec<Jid>,
+    /// Occupants' full JIDs that a joining node also reported, with that node. The router ends one of the two sessions.
+    rival_sessions: BTreeMap<Jid, u64>,
     /// Stanzas that failed nodes never delivered.
     missed_deliveries: MissedDeliveries,
     /// Messages queued for members who are not in the room.
@@ -194,6 +196,7 @@ impl Room {
             stored_sessions: Vec::new(),
             initial_node: cx.node(),
             renumbered_sessions: Vec::new(),
+            rival_sessions: BTreeMap::new(),
             missed_deliveries: MissedDeliveries::default(),
             absent_queue: AbsentMemberQueue::default(),
             has_stale_groups: false,

@@ -4,7 +4,7 @@
 //! The forwarding node resends a stanza until the room acks it, so every path through this module ends in an ack,
 //! unless this node has lost the room.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use protocol::{Condition, Jid, Kind, StanzaError};
 use router::catch_panic;
@@ -68,6 +68,16 @@ impl Room {
         let recorded_node = self.state.occupants.session_node(&sender);
         let is_elsewhere = recorded_node.is_some_and(|recorded_node| recorded_node != node);
         let current_node = self.cx.session_node(&sender);
+        if request.is_session_end
+            && let Some(rival_node) = self.rival_sessions.remove(&sender)
+            && rival_node != node
+            && recorded_node == Some(node)
+        {
+            // The surviving session believes that it is in the room. Remove it through its own node, so that it rejoins.
+            self.durable_occupants.detach(&sender, Duration::ZERO);
+            self.move_session(&sender, rival_node);
+            return self.send_ack(node, request_id.number);
+        }
         if request.is_session_end && is_elsewhere && current_node == recorded_node {
             // A new session with the same full JID has taken this one's place in the room.
             return self.send_ack(node, request_id.number);

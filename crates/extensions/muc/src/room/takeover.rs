@@ -191,8 +191,12 @@ impl Room {
                 add_session(&mut self.state, node, session, &self.shared.hmac_key);
                 if self.durable_occupants.mark_adopted(&session.jid) {
                     Arc::make_mut(&mut self.state.occupants).set_node(&session.jid, node);
+                } else if session.is_present && self.state.occupants.session_node(&session.jid) != Some(node) {
+                    self.rival_sessions.insert(session.jid.clone(), node);
                 }
             }
+            self.rival_sessions
+                .retain(|session, _| self.state.occupants.by_session(session).is_some());
             // The node's record must not advance before it has been sent what it missed.
             self.lagging_nodes.push(node);
             let notifications = announce_new_occupants(&before, &self.state);
