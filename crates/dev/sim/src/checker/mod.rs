@@ -393,6 +393,14 @@ impl Checker<'_> {
         }
 
         for (at, delivery, message) in index.deliveries() {
+            // The entry for this delivery was deleted with its account, and the resend went to the new account.
+            if message.is_resent
+                && delivery.stanza_id.is_some()
+                && index.is_recreated(delivery.archive, at..Duration::MAX)
+            {
+                continue;
+            }
+
             // During a fault, a message may be delivered without being committed to the archive. When its sender resends it, or
             // the sender's node resubmits it after a node failure, it is archived under a different stanza ID.
             let faults = index.faults(index.round(message.sent_at));
