@@ -241,6 +241,25 @@ fn only_uncommitted_live_copy_may_change_stanza_id() {
 }
 
 #[test]
+fn resend_to_recreated_account_has_its_own_stanza_id() {
+    let erin = Entity::User(Erin);
+    let original = Event::Received(Delivery {
+        path: DeliveryPath::CatchUp,
+        stanza_id: Some("other".into()),
+        ..delivery("a", phone(Erin), erin)
+    });
+    Script::default()
+        .at(10, sent("a", Alice, erin))
+        .at(11, original.clone())
+        .message(40, "a", Alice, erin)
+        .expect(&[WrongStanzaId])
+        .revocation(Revocation::Deletion(Erin), 20, 30)
+        .expect(&[])
+        .at(41, original)
+        .expect(&[WrongStanzaId]);
+}
+
+#[test]
 fn revocation_stops_messages_in_both_directions_after_five_seconds() {
     for revocation in Revocation::ALL {
         let directions = match revocation {
