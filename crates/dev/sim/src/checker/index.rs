@@ -294,6 +294,21 @@ impl<'a> Index<'a> {
         })
     }
 
+    /// Returns whether the original of a resent message may have bounced by `at`, even after the resend's ack. A node that
+    /// was cut off resubmits it on rejoining, and cannot find the resend if the recipient has been deleted since.
+    pub(super) fn may_reject_original(&self, message: &Message<'_>, at: Duration) -> bool {
+        let Entity::User(recipient) = message.to else {
+            return false;
+        };
+        let round = self.round(message.sent_at);
+        message.is_resent
+            && round.contains(&at)
+            && self.faults(round).into_iter().any(Fault::disturbs_links)
+            && self
+                .possible_revocations(message.sent_at..at)
+                .any(|revocation| revocation == Revocation::Deletion(recipient))
+    }
+
     /// Returns whether the archive's owner blocked the sender later in the round, which discards undelivered messages.
     pub(super) fn may_discard(&self, message: &Message<'_>, archive: Entity) -> bool {
         let Entity::User(by) = archive else { return false };

@@ -603,7 +603,7 @@ impl Checker<'_> {
                     let is_revoked = index
                         .messages
                         .get(id.as_str())
-                        .is_some_and(|message| index.may_reject(message));
+                        .is_some_and(|message| index.may_reject(message) || index.may_reject_original(message, *at));
                     if !is_revoked && index.recent_faults(*at).is_empty() {
                         self.report(Anomaly::UnexplainedBounce, *at, format!("{event:?}"));
                     }
