@@ -378,6 +378,25 @@ fn stalls_and_unexplained_bounces_are_violations() {
 }
 
 #[test]
+fn bounce_after_ack_requires_resend_fault_and_deleted_recipient() {
+    let erin = Entity::User(Erin);
+    let script = Script::one_message(erin)
+        .at(6, sent("a", Alice, erin))
+        .fault(Fault::Partition(1), 5, 25)
+        .revocation(Revocation::Deletion(Erin), 20, END + 1)
+        .at(26, Event::Recovered)
+        .at(40, Event::Bounced("a".into(), "service-unavailable".into()))
+        .expect(&[]);
+    for cause in [
+        sent("a", Alice, erin),
+        Event::Injected(Fault::Partition(1)),
+        Event::Revoking(Revocation::Deletion(Erin)),
+    ] {
+        script.clone().without(&cause).expect(&[UnexplainedBounce]);
+    }
+}
+
+#[test]
 fn disconnect_requires_revocation_or_earlier_fault_on_its_node() {
     let script = Script::default().at(20, Event::Disconnected(phone(Dave), 1, "reset".into()));
     script.clone().revocation(Revocation::Lock(Dave), 19, 30).expect(&[]);
