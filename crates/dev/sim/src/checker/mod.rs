@@ -372,13 +372,11 @@ impl Checker<'_> {
                 .into_iter()
                 .map(|archive| index.entries(archive, id).len());
             let copies = copies.max().unwrap_or_default();
-            // A resend to a recreated account is a new message.
-            let in_flight = message.sent_at..message.acknowledged_at.unwrap_or(Duration::MAX);
-            let has_new_recipient = message.is_resent && index.is_recreated(message.to, in_flight);
-            let events = message
-                .event_ids
-                .len()
-                .min(if has_new_recipient { 1 } else { usize::MAX });
+            // Deleting an account starts by purging its archive. From then on, a resend or resubmission has no original.
+            let round = index.round(message.sent_at);
+            let may_be_purged = index.is_recreated(message.to, message.sent_at..round.end)
+                && (message.is_resent || index.faults(round).into_iter().any(Fault::disturbs_links));
+            let events = message.event_ids.len().min(if may_be_purged { 1 } else { usize::MAX });
             let anomaly = match (copies, events) {
                 (2.., _) | (_, 2..) if message.is_resent => Anomaly::DuplicatedResend,
                 (2.., _) | (_, 2..) => Anomaly::DuplicatedMessage,
