@@ -260,6 +260,22 @@ fn resend_to_recreated_account_has_its_own_stanza_id() {
 }
 
 #[test]
+fn second_event_requires_second_attempt_and_purged_archive() {
+    let erin = Entity::User(Erin);
+    let script = Script::one_message(erin)
+        .revocation(Revocation::Deletion(Erin), 9, 30)
+        .without(&archived("a", erin, "a"))
+        .at(END, emitted("a", "other"))
+        .expect(&[DuplicatedMessage]);
+    script.clone().fault(Fault::Partition(1), 5, 15).expect(&[]);
+    script
+        .at(8, sent("a", Alice, erin))
+        .expect(&[])
+        .at(20, Event::Checkpoint)
+        .expect(&[DuplicatedResend]);
+}
+
+#[test]
 fn revocation_stops_messages_in_both_directions_after_five_seconds() {
     for revocation in Revocation::ALL {
         let directions = match revocation {
