@@ -290,9 +290,7 @@ impl Sequencer {
         if !state.locks.is_member(node) {
             return;
         }
-        if matches!(message, SequencerMessage::Lock(_)) {
-            state.clock_skew.record(node, clock, physical_time(router));
-        }
+        state.clock_skew.record(node, clock);
         state.receive(router, node, account, message);
         if !state.claim_jobs(account) {
             state.advance(router, account);
