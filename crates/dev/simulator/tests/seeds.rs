@@ -54,7 +54,7 @@ mod finds {
     runs! {
         skipped_resync: "45 48 63 --nodes 3 --plant skip-resync" => "AccessAfterRevocation",
         reused_ids: "29 33 --plant reuse-ids" => "Leak",
-        lingering_after_leaving: "93 --plant linger-after-leaving" => "UnexplainedDisconnect",
+        lingering_after_leaving: "93 214 232 --plant linger-after-leaving" => "Interruption",
     }
 }
 

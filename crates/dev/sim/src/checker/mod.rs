@@ -23,6 +23,10 @@ use index::Index;
 
 /// Time allowed between a login and the processing of its initial presence.
 const LOGIN_TIME: Duration = Duration::from_secs(5);
+/// Time for which one-to-one chat may pause across the whole cluster, provided that no node is silent.
+const MAX_INTERRUPTION: Duration = Duration::from_secs(7);
+/// Fewer undelivered messages than this may all be due to offline or blocking recipients.
+const MIN_INTERRUPTED_MESSAGES: usize = 20;
 
 /// Returns all violations in the history of a finished run, in chronological order.
 #[must_use]
@@ -41,6 +45,7 @@ pub fn check(history: &History) -> Vec<Violation> {
     checker.check_privacy();
     checker.check_convergence();
     checker.check_availability();
+    checker.check_continuity();
 
     checker.violations.sort_by_key(|violation| violation.at);
     checker.violations
@@ -149,6 +154,8 @@ pub enum Anomaly {
     SplitBrain,
     /// A message was still unacknowledged at the checkpoint.
     Stall,
+    /// One-to-one chat stopped everywhere, although a majority was running and every other node had exited.
+    Interruption,
     /// A message bounced without a fault or revocation.
     UnexplainedBounce,
     /// A stream ended without a revocation or a fault that affects its node.
@@ -184,9 +191,11 @@ impl Anomaly {
             | Self::DivergedOccupants
             | Self::DivergedNodes
             | Self::SplitBrain => Guarantee::Convergent,
-            Self::Stall | Self::UnexplainedBounce | Self::UnexplainedDisconnect | Self::ProtocolError => {
-                Guarantee::Available
-            }
+            Self::Stall
+            | Self::Interruption
+            | Self::UnexplainedBounce
+            | Self::UnexplainedDisconnect
+            | Self::ProtocolError => Guarantee::Available,
         }
     }
 }
@@ -611,6 +620,34 @@ impl Checker<'_> {
         }
     }
 
+    /// One-to-one chat continues without the database, and without a minority of nodes that have exited.
+    fn check_continuity(&mut self) {
+        let index = self.index;
+        // Send times of the messages since the last delivery.
+        let mut waiting = Vec::new();
+        for (at, event) in index.events {
+            match event {
+                Event::Sent {
+                    to: Entity::User(_), ..
+                } => waiting.push(*at),
+                Event::Received(Delivery {
+                    archive: Entity::User(_),
+                    ..
+                }) => {
+                    if waiting.len() >= MIN_INTERRUPTED_MESSAGES
+                        && *at > waiting[0] + MAX_INTERRUPTION
+                        && must_keep_chatting(&index.faults(index.round(waiting[0]).start..*at), index.nodes)
+                    {
+                        let detail = format!("{} messages were sent without any delivery", waiting.len());
+                        self.report(Anomaly::Interruption, waiting[0], detail);
+                    }
+                    waiting.clear();
+                }
+                _ => {}
+            }
+        }
+    }
+
     fn report(&mut self, anomaly: Anomaly, at: Duration, detail: String) {
         let round = self.index.round_number(at);
         let faults = self.index.faults(self.index.round(at));
@@ -623,6 +660,19 @@ impl Checker<'_> {
             detail,
         });
     }
+}
+
+/// Returns whether a cluster of `size` nodes has to continue one-to-one chat despite `faults`.
+fn must_keep_chatting(faults: &[Fault], size: usize) -> bool {
+    let is_tolerated = |fault: &Fault| {
+        fault.stops_node()
+            || matches!(
+                fault,
+                Fault::DatabaseOutage | Fault::DatabaseStall | Fault::ClockJump { .. }
+            )
+    };
+    let stopped = faults.iter().filter(|fault| fault.stops_node()).count();
+    faults.iter().all(is_tolerated) && 2 * stopped < size
 }
 
 /// Returns whether `faults` may take `node` out of service in a cluster of `size` nodes.

@@ -485,6 +485,28 @@ fn healthy_node_may_disconnect_only_without_quorum() {
 }
 
 #[test]
+fn chat_continues_during_outage_unless_node_is_silent() {
+    for (fault, delivered_at, expected) in [
+        (Fault::Shutdown(2), 20, &[Interruption][..]),
+        (Fault::Shutdown(2), 15, &[]),
+        (Fault::Pause(2), 20, &[]),
+    ] {
+        let mut script = Script::default()
+            .fault(fault, 5, 15)
+            .fault(Fault::DatabaseOutage, 5, 15);
+        for number in 0..MIN_INTERRUPTED_MESSAGES {
+            let id = number.to_string();
+            let sent = sent(&id, Alice, TO_BOB);
+            script = script
+                .message(delivered_at, &id, Alice, TO_BOB)
+                .without(&sent)
+                .at(10, sent);
+        }
+        script.expect(expected);
+    }
+}
+
+#[test]
 fn client_may_give_up_only_while_a_zone_loss_fences_its_node() {
     for (fault, at, reason, expected) in [
         (Fault::Pause(2), 20, "connection closed", &[UnexplainedDisconnect][..]),
