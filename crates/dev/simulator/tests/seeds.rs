@@ -40,12 +40,16 @@ runs! {
 // Full tier. Each of these seeds once found a bug.
 mod regressions {
     runs! {
-        seed_4: "4",
-        seed_6: "6",
-        seed_17: "17",
-        seed_21: "21",
-        seed_34: "34",
-        seed_36: "36",
+        block_while_message_waits: "4",
+        seeds_6_17_and_21: "6 17 21",
+        seeds_34_and_36: "34 36",
+        session_returns_to_room_node: "1029",
+        offline_order_with_slow_database: "1040 1059",
+        offline_order_after_hibernation: "1051 1209",
+        offline_order_after_connection_reset: "1255",
+        rooms_when_clustering_is_enabled: "1152 1272 1345",
+        ban_repeated_after_lossy_failover: "1196",
+        clock_set_back_before_takeover: "2031",
     }
 }
 
