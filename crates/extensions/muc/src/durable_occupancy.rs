@@ -354,6 +354,7 @@ impl StoredSession {
             affiliation: row.affiliation,
             version: row.version,
             is_present: false,
+            is_detached: false,
             presence,
         };
         Some(Self { session, is_durable })

@@ -160,6 +160,7 @@ impl FanOut<'_> {
             affiliation: affiliation.as_str().to_owned(),
             version: occupant.version,
             is_present: false,
+            is_detached: false,
             presence: Stanza {
                 children: session.presence.clone(),
                 ..Stanza::presence(PresenceType::Available)

@@ -21,15 +21,8 @@ use crate::{
     wire::SessionRecord,
 };
 
-/// Adds the occupants in a node's record, skipping any who are no longer admitted or whose nickname is taken.
-/// `hmac_key` is the secret for deriving occupant IDs.
-pub(crate) fn add_occupants(state: &mut RoomState, node: u64, record: &Record, hmac_key: &[u8]) {
-    for session in record.sessions.values() {
-        add_session(state, node, session, hmac_key);
-    }
-}
-
-/// Adds a single session, subject to the same checks as [`add_occupants`].
+/// Adds a session from a node's record, unless it is already in the room, it is no longer admitted or its nickname is
+/// taken. `hmac_key` is the secret for deriving occupant IDs.
 pub(crate) fn add_session(state: &mut RoomState, node: u64, session: &SessionRecord, hmac_key: &[u8]) {
     if let Some(occupant) = merged_occupant(state, node, session, hmac_key) {
         Arc::make_mut(&mut state.occupants).upsert(occupant);

@@ -144,6 +144,7 @@ mod tests {
             affiliation: "none".into(),
             version: 1,
             is_present: true,
+            is_detached: false,
             presence: Stanza::presence(PresenceType::Available),
         }
     }

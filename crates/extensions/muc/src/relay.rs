@@ -59,6 +59,8 @@ pub(crate) struct Relay {
     /// This node's ID when the relay last checked it. If the ID changes, the record must be sent again.
     reported_node: u64,
     record: Record,
+    /// Sessions in the record that were detached as of the last update.
+    detached_sessions: BTreeSet<Jid>,
     /// Requests that the owner has not acked yet, oldest first.
     unacked: VecDeque<UnackedRequest>,
     /// Node that has claimed the room while updates from the previous owner may still be in flight.
@@ -101,6 +103,7 @@ impl Relay {
             events,
             owner: Owner::Unknown,
             record: Record::default(),
+            detached_sessions: BTreeSet::new(),
             unacked: VecDeque::new(),
             next_owner: None,
             next_lookup: None,
@@ -459,6 +462,7 @@ impl Relay {
         self.reported_node = self.cx.node();
         for session in self.record.sessions.values_mut() {
             session.is_present = is_present(&self.cx, &session.jid);
+            session.is_detached = self.detached_sessions.contains(&session.jid);
         }
         let reports = match is_requested || !self.record.sessions.is_empty() {
             true => self.record.to_report(),
@@ -516,6 +520,7 @@ impl Relay {
         self.slow_readers.update(&update);
         self.record.apply(update.delta);
         let detached = BTreeSet::from_iter(update.detached);
+        self.detached_sessions.clone_from(&detached);
 
         self.backpressure.begin(&update.deliveries, Instant::now());
         let is_broadcast = |delivery: &Delivery| delivery.to.is_empty() && delivery.initiator.is_none();

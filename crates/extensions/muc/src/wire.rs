@@ -173,6 +173,9 @@ pub(crate) struct SessionRecord {
     pub(crate) presence: Stanza,
     /// Whether the session exists on the reporting node. Meaningful only in a report.
     pub(crate) is_present: bool,
+    /// Whether the reporting node withholds messages from the session, in which case the record does not describe what
+    /// the session has seen. Meaningful only in a report.
+    pub(crate) is_detached: bool,
 }
 
 impl RecordDelta {
@@ -279,6 +282,7 @@ mod tests {
             affiliation: "none".into(),
             version: i64::MAX,
             is_present: true,
+            is_detached: false,
             presence: stanza("<presence><show>xa</show></presence>"),
         };
         let request_id = RequestId {

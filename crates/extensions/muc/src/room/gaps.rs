@@ -10,6 +10,7 @@
 //! - it times out and is removed with status 333, which prompts its client to rejoin and query the archive.
 //!
 //! Meanwhile, it receives presence only through its own node's relay, whose record must match what it has seen.
+//! Relays report which sessions are detached, so a new owner never mistakes a relay's position for theirs.
 
 use std::{sync::Arc, time::Duration};
 

@@ -28,7 +28,7 @@ use super::{Room, gaps::RECOVERY_TIMEOUT, memory::OlderMessages};
 use crate::{
     durable_occupancy::is_remote,
     fan_out::{FanOut, full_updates},
-    merge::{add_occupants, add_session, announce_new_occupants, catch_up_notifications},
+    merge::{add_session, announce_new_occupants, catch_up_notifications},
     notification::{Notification, Recipients},
     record::{Record, keep_recent},
     wire::{self, Delivery, Payload, Report},
@@ -124,15 +124,11 @@ impl Room {
             return;
         }
 
-        // A session that was moving may be in two records. The older one has the position that it really reached.
         let mut records = Vec::from_iter(&takeover.records);
-        records.sort_by_key(|(_, record)| record.last_sequence);
         // Occupants of a room that is no longer in the database are skipped here and notified of their removal below.
-        for (node, record) in records {
-            if !is_alive(node) || !self.matches_record(record) {
-                continue;
-            }
-            add_occupants(&mut self.state, *node, record, &self.shared.hmac_key);
+        records.retain(|(node, record)| is_alive(node) && self.matches_record(record));
+        let detached = self.add_reported_sessions(&records);
+        for (_, record) in records {
             // Keep sequence numbers monotonic even if the previous owner's clock was ahead of this node's.
             self.cx.storage().log().observe(LogId::from_raw(record.last_sequence));
             self.recent_request_ids.extend(&record.recent_request_ids);
@@ -142,6 +138,11 @@ impl Room {
         keep_recent(&mut self.recent_request_ids);
 
         self.restore_occupants(&mut takeover.records);
+        for session in &detached {
+            if !self.shared.is_gone(&self.cx, session) || !self.durable_occupants.await_adoption(session) {
+                self.durable_occupants.detach(session, RECOVERY_TIMEOUT);
+            }
+        }
         for (node, record) in &takeover.records {
             self.synchronize(*node, record, &older_messages);
         }
@@ -161,6 +162,28 @@ impl Room {
             }
         }
         self.flush_pending().await;
+    }
+
+    /// Adds each session from the record that describes what it has seen. Returns the sessions without such a record,
+    /// which must stay detached.
+    fn add_reported_sessions(&mut self, records: &[(&u64, &Record)]) -> Vec<Jid> {
+        let mut reported = Vec::new();
+        for &(node, record) in records {
+            for session in record.sessions.values() {
+                reported.push((*node, record.last_sequence, session));
+            }
+        }
+        // A session that was moving may be in two records. The older one has the position that it really reached.
+        reported.sort_by_key(|(_, sequence, session)| (session.is_detached, *sequence));
+
+        let mut detached = Vec::new();
+        for (node, _, session) in reported {
+            add_session(&mut self.state, node, session, &self.shared.hmac_key);
+            if session.is_detached && self.state.occupants.session_node(&session.jid) == Some(node) {
+                detached.push(session.jid.clone());
+            }
+        }
+        detached
     }
 
     /// Handles a report received outside a takeover, either unsolicited or requested from a lagging node.
@@ -186,6 +209,12 @@ impl Room {
             let before = self.state.clone();
             for session in record.sessions.values() {
                 if !session.is_present && !is_remote(&self.cx, &session.jid) {
+                    continue;
+                }
+                if session.is_detached {
+                    if self.durable_occupants.is_detached(&session.jid) {
+                        self.durable_occupants.detach(&session.jid, RECOVERY_TIMEOUT);
+                    }
                     continue;
                 }
                 add_session(&mut self.state, node, session, &self.shared.hmac_key);
