@@ -406,6 +406,40 @@ async fn durable_session_is_adopted_transparently() {
 }
 
 #[tokio::test]
+async fn next_owner_does_not_attach_new_session_to_detached_occupant() {
+    for node in [1, 2] {
+        let Coven {
+            cluster,
+            rooms,
+            mut bob,
+            carol,
+            ..
+        } = Coven::open().await;
+        make_durable(&cluster, &rooms[2], 3, &carol).await;
+        cluster.kill(3).await;
+        cluster.settle().await;
+        let mut rebound = cluster.harness(node).online(&full_jid("carol")).await;
+        cluster.settle().await;
+
+        rooms[0].stop(&cluster.harness(1).router.context());
+        cluster.settle().await;
+        bob.sends(&message("hi")).await;
+        cluster.settle().await;
+
+        for (client, is_occupant) in [(&mut bob, true), (&mut rebound, false)] {
+            let received: String = std::iter::from_fn(|| client.next_stanza())
+                .map(|stanza| stanza.to_xml())
+                .collect();
+            assert_eq!(
+                received.contains("<body>hi</body>"),
+                is_occupant,
+                "node {node}: {received}"
+            );
+        }
+    }
+}
+
+#[tokio::test]
 async fn unadopted_session_is_removed_after_timeout() {
     let Coven {
         cluster,
