@@ -22,6 +22,7 @@ mod memory;
 mod pending;
 mod requests;
 mod resync;
+mod rivals;
 mod takeover;
 
 use std::{
@@ -135,8 +136,8 @@ pub(crate) struct Room {
     initial_node: u64,
     /// Sessions that are detached only because this node's ID changed. The local relay still knows their position.
     renumbered_sessions: Vec<Jid>,
-    /// Occupants' full JIDs that a joining node also reported, with that node. The router ends one of the two sessions.
-    rival_sessions: BTreeMap<Jid, u64>,
+    /// Node and nickname of each [rival](rivals) for an occupant's full JID.
+    rival_sessions: BTreeMap<Jid, BTreeMap<u64, String>>,
     /// Stanzas that failed nodes never delivered.
     missed_deliveries: MissedDeliveries,
     /// Messages queued for members who are not in the room.

@@ -4,7 +4,7 @@
 //! The forwarding node resends a stanza until the room acks it, so every path through this module ends in an ack,
 //! unless this node has lost the room.
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
 use protocol::{Condition, Jid, Kind, StanzaError};
 use router::catch_panic;
@@ -68,14 +68,7 @@ impl Room {
         let recorded_node = self.state.occupants.session_node(&sender);
         let is_elsewhere = recorded_node.is_some_and(|recorded_node| recorded_node != node);
         let current_node = self.cx.session_node(&sender);
-        if request.is_session_end
-            && let Some(rival_node) = self.rival_sessions.remove(&sender)
-            && rival_node != node
-            && recorded_node == Some(node)
-        {
-            // The surviving session believes that it is in the room. Remove it through its own node, so that it rejoins.
-            self.durable_occupants.detach(&sender, Duration::ZERO);
-            self.move_session(&sender, rival_node);
+        if request.is_session_end && self.end_contested_session(&sender, node).await {
             return self.send_ack(node, request_id.number);
         }
         if request.is_session_end && is_elsewhere && current_node == recorded_node {
@@ -86,10 +79,12 @@ impl Room {
         // One that only marks the session as stored announces no move, and may come from a node that it has since left.
         let may_be_stale = (request.is_retry || marks_persisted(stanza)) && current_node == recorded_node;
         if is_elsewhere && (current_node == Some(node) || is_arrival(stanza) && !may_be_stale) {
+            self.yield_to_rival(&sender, node);
             self.move_session(&sender, node);
         }
         if is_join(stanza) {
             self.durable_occupants.mark_adopted(&sender);
+            self.forget_rejoining_rival(&sender, node);
         }
         if is_arrival(stanza) {
             if recorded_node.is_none()

@@ -179,6 +179,7 @@ impl Room {
         let mut detached = Vec::new();
         for (node, _, session) in reported {
             add_session(&mut self.state, node, session, &self.shared.hmac_key);
+            self.check_for_rival(node, session);
             if session.is_detached && self.state.occupants.session_node(&session.jid) == Some(node) {
                 detached.push(session.jid.clone());
             }
@@ -211,18 +212,18 @@ impl Room {
                 if !session.is_present && !is_remote(&self.cx, &session.jid) {
                     continue;
                 }
-                if session.is_detached {
-                    if self.durable_occupants.is_detached(&session.jid) {
-                        self.durable_occupants.detach(&session.jid, RECOVERY_TIMEOUT);
+                if !session.is_detached {
+                    add_session(&mut self.state, node, session, &self.shared.hmac_key);
+                    // Only this node's record describes a renumbered session.
+                    if !self.renumbered_sessions.contains(&session.jid)
+                        && self.durable_occupants.mark_adopted(&session.jid)
+                    {
+                        Arc::make_mut(&mut self.state.occupants).set_node(&session.jid, node);
                     }
-                    continue;
+                } else if self.durable_occupants.is_detached(&session.jid) {
+                    self.durable_occupants.detach(&session.jid, RECOVERY_TIMEOUT);
                 }
-                add_session(&mut self.state, node, session, &self.shared.hmac_key);
-                if self.durable_occupants.mark_adopted(&session.jid) {
-                    Arc::make_mut(&mut self.state.occupants).set_node(&session.jid, node);
-                } else if session.is_present && self.state.occupants.session_node(&session.jid) != Some(node) {
-                    self.rival_sessions.insert(session.jid.clone(), node);
-                }
+                self.check_for_rival(node, session);
             }
             self.rival_sessions
                 .retain(|session, _| self.state.occupants.by_session(session).is_some());
@@ -242,7 +243,7 @@ impl Room {
         self.remove_unadopted_sessions().await;
     }
 
-    fn is_alive(&self, node: u64) -> bool {
+    pub(super) fn is_alive(&self, node: u64) -> bool {
         node == self.cx.node() || self.cx.nodes().contains(&node)
     }
 

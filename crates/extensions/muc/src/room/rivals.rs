@@ -1,0 +1,96 @@
+//! Handles sessions on different nodes that joined the room with the same full JID, for example while clustering was
+//! disabled.
+//!
+//! **Invariant:** the session that survives the resource conflict either keeps its own place in the room, or receives
+//! status 333 so that it rejoins.
+//!
+//! The room adopts one of the sessions. The others are *rivals*, which believe that they are in the room but have not
+//! been caught up. The router then ends all sessions but one, in any order.
+
+use protocol::Jid;
+
+use super::Room;
+use crate::{
+    merge,
+    notification::status,
+    wire::{Delivery, SessionRecord, Update},
+};
+
+impl Room {
+    /// Records a session reported by `node` as a rival if the room serves its full JID through another node.
+    pub(super) fn check_for_rival(&mut self, node: u64, session: &SessionRecord) {
+        let recorded_node = self.state.occupants.session_node(&session.jid);
+        if session.is_present && recorded_node.is_some_and(|recorded_node| recorded_node != node) {
+            let rivals = self.rival_sessions.entry(session.jid.clone()).or_default();
+            rivals.insert(node, session.nick.clone());
+        }
+    }
+
+    /// Makes the adopted session a rival if a rival on `node` is about to take its place.
+    pub(super) fn yield_to_rival(&mut self, session: &Jid, node: u64) {
+        if let Some(rivals) = self.rival_sessions.get_mut(session)
+            && rivals.contains_key(&node)
+            && let Some(recorded_node) = self.state.occupants.session_node(session)
+            && let Some(occupant) = self.state.occupants.by_session(session)
+        {
+            rivals.insert(recorded_node, occupant.nick.as_str().to_owned());
+        }
+    }
+
+    /// Forgets a rival that has taken the occupant's place and joins again, which catches it up.
+    pub(super) fn forget_rejoining_rival(&mut self, session: &Jid, node: u64) {
+        if let Some(rivals) = self.rival_sessions.get_mut(session)
+            && self
+                .state
+                .occupants
+                .session_node(session)
+                .is_none_or(|recorded_node| recorded_node == node)
+        {
+            rivals.remove(&node);
+        }
+    }
+
+    /// Handles the end of the session on `node` if its full JID is contested. Returns `false` if it is not.
+    pub(super) async fn end_contested_session(&mut self, session: &Jid, node: u64) -> bool {
+        let Some(mut rivals) = self.rival_sessions.remove(session) else {
+            return false;
+        };
+        rivals.remove(&node);
+        let recorded_node = self.state.occupants.session_node(session);
+        if rivals.is_empty() && recorded_node == Some(node) {
+            return false;
+        }
+
+        if let Some(recorded_node) = recorded_node {
+            let is_caught_up = !rivals.contains_key(&recorded_node);
+            if is_caught_up && recorded_node != node && self.cx.session_node(session) == Some(recorded_node) {
+                if !rivals.is_empty() {
+                    self.rival_sessions.insert(session.clone(), rivals);
+                }
+                return true;
+            }
+            rivals.remove(&recorded_node);
+            self.remove_sessions(std::slice::from_ref(session)).await;
+        }
+
+        // Any rival may be the survivor, and only its own node can reach it until it has been published.
+        let codes = [status::SELF, status::TECHNICAL_PROBLEM];
+        for (rival_node, nick) in rivals {
+            if self.is_alive(rival_node)
+                && let Some(removal) = merge::unavailable(&self.state, &nick, &codes, vec![session.clone()])
+            {
+                let delivery = Delivery {
+                    stanza: removal.stanza,
+                    to: vec![session.clone()],
+                    initiator: None,
+                };
+                let update = Update {
+                    deliveries: vec![delivery],
+                    ..Update::default()
+                };
+                self.send_updates(rival_node, vec![update]);
+            }
+        }
+        true
+    }
+}
