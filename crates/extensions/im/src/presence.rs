@@ -211,7 +211,9 @@ fn exchange_presence_with_peers(cx: &Context, session: &Session) {
     let account = &session.account;
     let mut audience = vec![account.jid.clone()];
     if !session.is_invisible() {
-        audience.extend(cx.watchers(account));
+        let watchers = cx.watchers(account);
+        session.viewers.add(&watchers);
+        audience.extend(watchers);
     }
     cx.send_presence_to_nodes(&presence, &audience);
     let mut probe_targets = cx.watched_jids(account);
@@ -286,6 +288,7 @@ async fn broadcast_unavailable(cx: &Context, session: &Session, stanza: &Stanza,
     if was_available {
         if !session.is_invisible() {
             watchers = cx.watchers(&session.account);
+            session.viewers.take(&watchers);
         }
         send_to_own_sessions(cx, &session.account, stanza);
     }

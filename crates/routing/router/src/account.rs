@@ -11,7 +11,6 @@ mod new_account_limits;
 mod profile;
 mod push_ledger;
 mod registrations;
-mod revocations;
 
 use std::{
     collections::HashMap,

@@ -120,6 +120,11 @@ impl Router {
     /// # Errors
     /// Returns `conflict` if another session has the same full JID. See also [`Self::bind`].
     pub async fn bind_adopted(self: &Arc<Self>, session: &Arc<Session>) -> Result<(), StanzaError> {
+        // The record does not list the viewers, so assume only those who may see the session now.
+        if session.visible_presence().is_some() {
+            session.viewers.add(&self.context().watchers(&session.account));
+        }
+
         let mut binding = Binding::new(self, session.clone());
         match binding.reserve(usize::MAX).await {
             Ok(_) => binding.is_bound = true,

@@ -166,7 +166,7 @@ pub use send_as::SentStanza;
 pub use sender_queues::SenderQueues;
 pub use sequencer::Turn;
 pub use service::{DomainTaken, Registration, ResponsePermit, Service, Services};
-pub use session::{ClientInfo, ClientTls, JoinState, JoinedRoom, Session};
+pub use session::{ClientInfo, ClientTls, JoinState, JoinedRoom, Session, Viewers};
 pub use session_directory::{SessionDirectory, Sessions};
 pub use session_stats::{AckMode, SessionStats, Traffic};
 pub use session_table::SessionTable;

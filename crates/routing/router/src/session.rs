@@ -3,6 +3,7 @@
 mod presence;
 mod rooms;
 mod start;
+mod viewers;
 
 use std::{
     borrow::Cow,
@@ -33,6 +34,7 @@ use crate::{
 };
 use presence::UNAVAILABLE;
 pub use rooms::{JoinState, JoinedRoom};
+pub use viewers::Viewers;
 
 /// A live session: a bound resource whose stream is open or can be resumed.
 #[derive(Debug)]
@@ -73,6 +75,8 @@ pub struct Session {
     resumed_by: Mutex<Option<Box<ClientInfo>>>,
     priority: AtomicI16,
     presence: Mutex<Option<Arc<Stanza>>>,
+    /// The contacts who have been sent the session's available presence.
+    pub viewers: Viewers,
     /// Directed presence recipients, mapped to the bytes charged for each (stanza size above `TYPICAL_PRESENCE_BYTES`).
     directed: Mutex<HashMap<Jid, usize>>,
     /// Entities to which the client has revealed its full JID.
@@ -86,8 +90,6 @@ pub struct Session {
     /// Flags set by features.
     flags: Mutex<BTreeSet<Cow<'static, str>>>,
     has_been_available: AtomicBool,
-    /// Position in the account's presence revocations at initial presence. Unset if that was sent on another node.
-    revocations_position: OnceLock<usize>,
     is_interested: AtomicBool,
     has_carbons: AtomicBool,
     /// Number of attempts by other clients to bind this resource.
@@ -191,6 +193,7 @@ impl Session {
             capture: StanzaCapture::default(),
             priority: AtomicI16::new(UNAVAILABLE),
             presence: Mutex::default(),
+            viewers: Viewers::default(),
             directed: Mutex::default(),
             recipients: Mutex::default(),
             iq_recipients: Mutex::default(),
@@ -198,7 +201,6 @@ impl Session {
             archive_reads: Mutex::default(),
             flags: Mutex::default(),
             has_been_available: AtomicBool::new(false),
-            revocations_position: OnceLock::new(),
             is_interested: AtomicBool::new(false),
             has_carbons: AtomicBool::new(false),
             conflicts: AtomicU32::new(0),

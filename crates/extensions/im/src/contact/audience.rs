@@ -2,7 +2,7 @@
 
 use std::{collections::HashSet, sync::Arc};
 
-use protocol::{Jid, PresenceType, Stanza};
+use protocol::{Jid, Kind, PresenceType, Stanza};
 use router::{Account, Context, Delivery, Profile, Session};
 
 use crate::VcardAudience;
@@ -57,6 +57,11 @@ pub(crate) fn is_visible_to(cx: &Context, account: &Jid, viewer: &Jid) -> bool {
 pub(crate) async fn broadcast(cx: &Context, session: &Session, presence: &Stanza) {
     let watchers = cx.watchers(&session.account);
     session.add_cost(broadcast_cost(presence, watchers.len()));
+    if presence.kind == Kind::Presence(PresenceType::Unavailable) {
+        session.viewers.take(&watchers);
+    } else {
+        session.viewers.add(&watchers);
+    }
     cx.broadcast_presence(presence, watchers).await;
 }
 
@@ -77,22 +82,24 @@ pub(crate) async fn show_presence(cx: &Context, account: &Account, to: &Jid) {
 /// Performs [`show_presence`] for the sessions on this node.
 pub(crate) async fn show_local_presence(cx: &Context, account: &Account, to: &Jid) {
     for session in available_sessions(cx, &account.jid) {
-        if let Some(presence) = presence_for(&session, to) {
+        if let Some(presence) = reveal_to(&session, to) {
             cx.send(copy_addressed_to(&presence, to)).await;
         }
     }
 }
 
-/// Returns the session's presence as seen by `viewer`. Only its own account can see an invisible session.
-fn presence_for(session: &Session, viewer: &Jid) -> Option<Arc<Stanza>> {
-    match viewer.bare_str() == session.account.jid.as_str() {
-        true => session.presence(),
-        false => session.visible_presence(),
+/// Returns the session's presence for sending to `viewer`, and records the viewer. Only its own account can see an
+/// invisible session.
+fn reveal_to(session: &Session, viewer: &Jid) -> Option<Arc<Stanza>> {
+    if viewer.bare_str() == session.account.jid.as_str() {
+        return session.presence();
     }
+    let presence = session.visible_presence()?;
+    session.viewers.add([viewer]);
+    Some(presence)
 }
 
-/// Sends unavailable presence from each of the account's available sessions to `to`, who is no longer allowed to see
-/// them.
+/// Sends unavailable presence to `to`, who has lost access, from each of the account's sessions that it has seen.
 ///
 /// Each node is asked to do this for its own sessions, for two reasons. It keeps the stanza in order with the session's
 /// earlier presence. In addition, a receiving node discards unavailable presence if the session is available on a node
@@ -104,14 +111,19 @@ pub(crate) async fn hide_presence(cx: &Context, account: &Account, to: &Jid) {
 
 /// Performs [`hide_presence`] for the sessions on this node.
 pub(crate) async fn hide_local_presence(cx: &Context, account: &Account, to: &Jid) {
+    for session in available_sessions(cx, &account.jid) {
+        hide_session(cx, &session, to).await;
+    }
+}
+
+/// Performs [`hide_presence`] for one available session.
+pub(crate) async fn hide_session(cx: &Context, session: &Session, to: &Jid) {
     // Another node may have restored access while the request was in flight.
-    if may_see(account, to) {
+    if may_see(&session.account, to) || session.is_invisible() {
         return;
     }
-    for session in available_sessions(cx, &account.jid) {
-        if !session.is_invisible() && session.predates_revocation(to) {
-            cx.send(unavailable(&session.jid).to(to.clone())).await;
-        }
+    for viewer in session.viewers.take([to]) {
+        cx.send(unavailable(&session.jid).to(viewer)).await;
     }
 }
 
@@ -124,9 +136,9 @@ pub(crate) async fn update_watchers(cx: &Context, account: &Account, before: &Pr
     let shown: Vec<Jid> = new.difference(&old).cloned().collect();
     for session in available_sessions(cx, &account.jid) {
         if let Some(presence) = session.visible_presence() {
-            let mut former_viewers = hidden.clone();
-            former_viewers.retain(|viewer| session.predates_revocation(viewer));
-            cx.broadcast_presence(&unavailable(&session.jid), former_viewers).await;
+            cx.broadcast_presence(&unavailable(&session.jid), session.viewers.take(&hidden))
+                .await;
+            session.viewers.add(&shown);
             cx.broadcast_presence(&presence, shown.clone()).await;
         }
     }
@@ -142,7 +154,7 @@ pub(crate) async fn fetch_presence(cx: &Context, session: &Session, contacts: &H
         }
         for other in available_sessions(cx, contact) {
             if may_see(&other.account, &session.jid)
-                && let Some(presence) = presence_for(&other, &session.jid)
+                && let Some(presence) = reveal_to(&other, &session.jid)
             {
                 send_to_session(session, copy_addressed_to(&presence, &session.jid));
             }

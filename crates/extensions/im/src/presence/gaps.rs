@@ -5,7 +5,9 @@ use std::collections::HashSet;
 use protocol::Jid;
 use router::{Context, Gap, Session};
 
-use crate::contact::audience::{broadcast, fetch_presence, may_see, send_to_session, show_local_presence, unavailable};
+use crate::contact::audience::{
+    broadcast, fetch_presence, hide_session, may_see, send_to_session, show_local_presence, unavailable,
+};
 
 pub(super) async fn fill(cx: &Context, session: &Session, gap: &Gap) {
     let account = &session.account;
@@ -14,7 +16,12 @@ pub(super) async fn fill(cx: &Context, session: &Session, gap: &Gap) {
     }
     let address = match gap {
         Gap::Unknown => return exchange_all(cx, session).await,
-        Gap::Resources(jid) | Gap::Departure(jid) | Gap::Presence(jid) | Gap::Probe(jid) | Gap::Hide(jid) => jid,
+        Gap::Resources(jid)
+        | Gap::Departure(jid)
+        | Gap::Presence(jid)
+        | Gap::Probe(jid)
+        | Gap::Hide(jid)
+        | Gap::Viewer(jid) => jid,
         Gap::RosterItem(_) | Gap::BlocklistItem(_) | Gap::LastItems | Gap::LastItemsSince(_) => return,
     };
     let Ok(jid) = address.parse::<Jid>() else { return };
@@ -28,9 +35,11 @@ pub(super) async fn fill(cx: &Context, session: &Session, gap: &Gap) {
         },
         Gap::Presence(_) => fetch(cx, session, &jid).await,
         Gap::Probe(_) if may_see(account, &jid) => show_local_presence(cx, account, &jid).await,
-        // The account's other sessions may have logged in after the viewer lost access.
-        Gap::Hide(_) if !may_see(account, &jid) && !session.is_invisible() && session.predates_revocation(&jid) => {
-            cx.send(unavailable(&session.jid).to(jid)).await;
+        Gap::Hide(_) => hide_session(cx, session, &jid).await,
+        Gap::Viewer(_) => {
+            session.viewers.add([&jid]);
+            // The viewer may have lost access before this node knew of it.
+            hide_session(cx, session, &jid).await;
         }
         _ => {}
     }

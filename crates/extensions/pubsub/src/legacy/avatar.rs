@@ -199,7 +199,9 @@ async fn rebroadcast_presence(engine: &Engine, ctx: &RequestContext<'_>, id: Opt
             continue;
         };
         if !session.is_invisible() {
-            cx.broadcast_presence(&presence, cx.watchers(&session.account)).await;
+            let watchers = cx.watchers(&session.account);
+            session.viewers.add(&watchers);
+            cx.broadcast_presence(&presence, watchers).await;
         }
         own_copies.push(Stanza::clone(&presence).to(account.clone()));
     }

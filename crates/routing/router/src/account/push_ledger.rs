@@ -13,7 +13,7 @@ use protocol::Jid;
 use storage::RosterItem;
 use tokio::time::Instant;
 
-use super::{BlockedJids, Contacts, Profile, revocations::Revocations};
+use super::{BlockedJids, Contacts, Profile};
 use crate::Gap;
 
 /// How long a settled entry is kept, in case its push is lost in a session transfer.
@@ -23,11 +23,7 @@ const MAX_RECENT: usize = 32;
 
 /// An account's recently changed roster and blocklist entries.
 #[derive(Debug, Default)]
-pub struct PushLedger {
-    entries: Mutex<Entries>,
-    /// Locked after `entries` and throughout a change, so that whoever sees the change also finds its revocations.
-    pub(crate) revocations: Mutex<Revocations>,
-}
+pub struct PushLedger(Mutex<Entries>);
 
 #[derive(Debug, Default)]
 struct Entries(BTreeMap<Gap, (State, Instant)>);
@@ -47,22 +43,19 @@ impl PushLedger {
     /// Records that the sessions were sent this roster item, or its removal.
     pub fn contact_pushed(&self, jid: &str, item: Option<&RosterItem>) {
         let state = State::Contact(item.cloned().map(Arc::new));
-        self.entries.lock().set(Gap::RosterItem(jid.to_owned()), state);
+        self.0.lock().set(Gap::RosterItem(jid.to_owned()), state);
     }
 
     /// Records that the sessions are being sent the cached state of a blocklist entry. Returns `false` if a resync has
     /// already sent it.
     pub fn block_pushed(&self, jid: &str) -> bool {
-        let previous = self
-            .entries
-            .lock()
-            .set(Gap::BlocklistItem(jid.to_owned()), State::Pushed);
+        let previous = self.0.lock().set(Gap::BlocklistItem(jid.to_owned()), State::Pushed);
         !matches!(previous, Some(State::Repaired))
     }
 
     /// Records that the sessions know the whole cached blocklist.
     pub fn blocklist_pushed(&self) {
-        for (state, _) in self.entries.lock().0.values_mut() {
+        for (state, _) in self.0.lock().0.values_mut() {
             if matches!(state, State::Blocked(_)) {
                 *state = State::Pushed;
             }
@@ -71,15 +64,14 @@ impl PushLedger {
 
     /// Settles all entries, because no session predates them.
     pub fn settle(&self) {
-        for (state, _) in self.entries.lock().0.values_mut() {
+        for (state, _) in self.0.lock().0.values_mut() {
             *state = State::Pushed;
         }
     }
 
     /// Runs `change` on the cached profile, and marks the entries that it changes as pending.
     pub(super) fn track<T>(&self, profile: &Profile, change: impl FnOnce() -> T) -> T {
-        let mut entries = self.entries.lock();
-        let mut revocations = self.revocations.lock();
+        let mut entries = self.0.lock();
         let old_contacts = profile.contacts.load_full();
         let old_blocked = profile.blocked.load_full();
         let result = change();
@@ -89,32 +81,25 @@ impl PushLedger {
             let old = old_contacts.items.get(jid);
             if old != contacts.items.get(jid) {
                 entries.set_pending(Gap::RosterItem(jid.to_string()), State::Contact(old.cloned()));
-                let had_access = old_contacts.has_subscription_from(jid.as_str()) && !old_blocked.matches(jid);
-                if had_access && !contacts.has_subscription_from(jid.as_str()) {
-                    revocations.record(jid);
-                }
             }
         }
         let blocked = profile.blocked();
         for jid in old_blocked.jids.symmetric_difference(&blocked.jids) {
             let state = State::Blocked(old_blocked.jids.contains(jid));
             entries.set_pending(Gap::BlocklistItem(jid.to_string()), state);
-            if blocked.jids.contains(jid) {
-                revocations.record(jid);
-            }
         }
         result
     }
 
     /// Returns whether the sessions' view differs from `profile`.
     pub(crate) fn has_pending(&self, profile: &Profile) -> bool {
-        self.entries.lock().settle_unchanged(profile)
+        self.0.lock().settle_unchanged(profile)
     }
 
     /// Settles the pending entries, and returns the lists as the sessions know them. The caller must push the
     /// differences.
     pub(crate) fn take_pending(&self, profile: &Profile) -> Option<Profile> {
-        let mut entries = self.entries.lock();
+        let mut entries = self.0.lock();
         if !entries.settle_unchanged(profile) {
             return None;
         }
@@ -144,7 +129,7 @@ impl PushLedger {
 
     /// Returns the most recently changed entries.
     pub(crate) fn recent(&self) -> Vec<Gap> {
-        let entries = self.entries.lock();
+        let entries = self.0.lock();
         let mut recent: Vec<_> = entries.0.iter().map(|(entry, (_, at))| (*at, entry)).collect();
         recent.sort_unstable();
         recent
@@ -157,7 +142,7 @@ impl PushLedger {
 
     /// Adds the [recent](Self::recent) entries of the node that a session has moved from.
     pub(crate) fn add_recent(&self, recent: Vec<Gap>) {
-        let mut entries = self.entries.lock();
+        let mut entries = self.0.lock();
         for entry in recent {
             entries
                 .0

@@ -112,6 +112,8 @@ pub struct TransferredSession {
     /// The entry that the old node published for the session.
     pub(crate) entry: SessionEntry,
     pub(crate) snapshot: SessionSnapshot,
+    /// The session's [`Viewers`](crate::Viewers).
+    pub(crate) viewers: Vec<u64>,
     /// The roster and blocklist entries that have changed recently.
     pub(crate) recent_changes: Vec<crate::Gap>,
     /// Whether the old node may still have had to repair the session's state.

@@ -134,6 +134,7 @@ impl SessionTransfers {
         let TransferredSession {
             entry,
             snapshot,
+            viewers,
             recent_changes,
             has_recent_fault,
             is_replay_due,
@@ -174,6 +175,7 @@ impl SessionTransfers {
             self.cluster_state.clone(),
         );
         session.restore(&entry, snapshot);
+        session.viewers.import(viewers);
         self.device_hooks.moved_here(&session, rooms);
 
         // The session limit does not apply, because the session already existed.

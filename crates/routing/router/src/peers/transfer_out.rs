@@ -193,6 +193,7 @@ impl SessionTransfers {
         let transferred = TransferredSession {
             entry: session.entry(),
             snapshot: session.snapshot(),
+            viewers: session.viewers.export(),
             recent_changes: session.account.push_ledger.recent(),
             has_recent_fault: self.resync.moves.has_recent_fault() || self.storage.is_unavailable(),
             is_replay_due: !session.inbox.is_replay_complete(),
@@ -316,6 +317,10 @@ impl SessionTransfers {
         self.directory.remove(&session);
         session.retire();
         self.device_hooks.moved_away(router, &session);
+        let late_viewers = session.viewers.finish_export();
+        if !late_viewers.is_empty() {
+            self.resync.gaps.add(&session.jid, session.account.id, late_viewers);
+        }
         if !self.forward_queued(router, &session, false) {
             let router = router.clone();
             tokio::spawn(async move {

@@ -43,6 +43,8 @@ pub enum Gap {
     Probe(String),
     /// A request to hide the session's own presence from this JID.
     Hide(String),
+    /// This bare JID was sent the session's presence by the node that the session was leaving.
+    Viewer(String),
     /// PEP last items.
     LastItems,
     /// PEP last items published since this Unix time, in seconds. Peers are sent [`Gap::LastItems`] instead.

@@ -7,11 +7,11 @@ use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use futures_util::future::try_join_all;
-use protocol::{Jid, PresenceType, Stanza};
+use protocol::{PresenceType, Stanza};
 use storage::{Invalidation, StorageError};
 
 use super::{REVOKED_FLAG, ResyncHandler, SWEEP_BATCH, StaleSet};
-use crate::{Account, Context, Profile, database_timeout::with_database_timeout};
+use crate::{Account, Context, Profile, Sessions, database_timeout::with_database_timeout};
 
 /// Number of profiles read concurrently. Kept low so that most of the connection pool stays available to clients.
 const CONCURRENT_READS: usize = 4;
@@ -52,9 +52,8 @@ impl ResyncHandler for ProfileResync {
 }
 
 async fn reload(cx: &Context, account: &Arc<Account>) -> Result<(), StorageError> {
-    let mut sessions = cx.local_sessions(&account.jid);
-    sessions.retain(|session| session.has_flag(REVOKED_FLAG) && session.visible_presence().is_some());
-    let revoked = sessions.iter().map(|session| session.jid.clone()).collect();
+    let mut revoked = cx.local_sessions(&account.jid);
+    revoked.retain(|session| session.has_flag(REVOKED_FLAG) && session.visible_presence().is_some());
 
     match with_database_timeout(account.resync_profile(cx.storage())).await {
         Ok(Some(before)) if has_pending(account) => {
@@ -78,14 +77,15 @@ fn has_pending(account: &Account) -> bool {
 
 /// Lets the features send the roster pushes and presence for a change that this node missed. `before` is the old
 /// profile, and `revoked` lists the available sessions that are being closed because their access was revoked.
-async fn announce(cx: Context, account: Arc<Account>, before: Profile, revoked: Vec<Jid>) {
+async fn announce(cx: Context, account: Arc<Account>, before: Profile, revoked: Sessions) {
     cx.wait_until_active().await;
     // A revoked session may have ended by now, and sent its unavailable presence only to the contacts in the new
     // roster. Send it to those who were just removed as well.
     for session in revoked {
         let former_watchers = &cx.watchers_for_profile(&account, &before) - &cx.watchers(&account);
-        let unavailable = Stanza::presence(PresenceType::Unavailable).from(session);
-        cx.broadcast_presence(&unavailable, former_watchers).await;
+        let unavailable = Stanza::presence(PresenceType::Unavailable).from(session.jid.clone());
+        cx.broadcast_presence(&unavailable, session.viewers.take(&former_watchers))
+            .await;
     }
 
     let mut sessions = cx.local_sessions(&account.jid);

@@ -63,10 +63,7 @@ impl Session {
 
     /// Stores the available presence. Use [`crate::Router::make_available`] for the initial presence.
     pub fn set_available(&self, presence: Arc<Stanza>, priority: i8) {
-        if !self.has_been_available.swap(true, Ordering::AcqRel) {
-            let position = self.account.push_ledger.revocations.lock().position();
-            let _ = self.revocations_position.set(position);
-        }
+        self.has_been_available.store(true, Ordering::Release);
         *self.presence.lock() = Some(presence);
         let before = self.priority.swap(i16::from(priority), Ordering::AcqRel);
         if before != i16::from(priority) {
@@ -105,16 +102,6 @@ impl Session {
     #[must_use]
     pub fn has_been_available(&self) -> bool {
         self.has_been_available.load(Ordering::Acquire)
-    }
-
-    /// Returns whether the session may have been available before `viewer` was blocked or unsubscribed. If not,
-    /// unavailable presence would reveal it to `viewer`.
-    #[must_use]
-    pub fn predates_revocation(&self, viewer: &Jid) -> bool {
-        let revocations = self.account.push_ledger.revocations.lock();
-        self.revocations_position
-            .get()
-            .is_none_or(|position| revocations.may_include_since(*position, viewer))
     }
 
     /// Returns whether the session can receive messages addressed to the account's bare JID (RFC 6121 §8.5.2).
