@@ -96,7 +96,7 @@ pub(crate) struct Room {
     cx: Context,
     shared: Arc<Shared>,
     claim: Box<dyn RoomClaim>,
-    /// The incarnation of this node that took the claim. The database rejects its messages once it is fenced.
+    /// The incarnation of this node that holds the claim. The database rejects its messages once it is fenced.
     writer: Option<u64>,
     events: EventReceiver<RoomEvent>,
     resyncs: resync::ResyncReceiver,
@@ -272,7 +272,15 @@ impl Room {
             self.cx.wait_until_active().await;
             self.start_grace_period();
         }
+        self.pin_writer();
         self.claim.is_valid()
+    }
+
+    /// Ties a room that started on a standalone node to the incarnation that brought its claim into the cluster.
+    fn pin_writer(&mut self) {
+        if self.writer.is_none() {
+            self.writer = self.cx.storage().log().writer();
+        }
     }
 
     /// Loads the room from the database, retrying until it succeeds.

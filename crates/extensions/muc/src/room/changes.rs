@@ -37,6 +37,7 @@ impl Room {
     ) -> Result<(), StanzaError> {
         let room_id = self.room_id.ok_or_else(no_such_room)?;
         let settings = self.shared.settings.load_full();
+        self.pin_writer();
         let stranger_domain = persist::stranger_origin(&self.cx, &after, &output);
         let saved = persist::save(
             &self.cx,

@@ -137,6 +137,7 @@ impl Room {
         (stanza, sequence): (&Stanza, LogId),
         request: (u64, i64),
     ) -> Result<(), StanzaError> {
+        self.pin_writer();
         let stranger_domain = persist::stranger_origin(&self.cx, &after, &output);
         let appended = persist::append(
             &self.cx,
