@@ -26,3 +26,4 @@ mod strangers;
 mod traces;
 mod transfer;
 mod trust;
+mod viewers;

@@ -1,0 +1,107 @@
+//! A contact who loses access receives unavailable presence from exactly the sessions that it has seen.
+
+use protocol::{Kind, PresenceType};
+use testkit::{test_cluster::ClusterHarness, test_router::Client};
+
+const ROMEO: &str = "romeo@localhost/orchard";
+const BLOCK: &str =
+    "<iq type='set' id='b'><block xmlns='urn:xmpp:blocking'><item jid='juliet@localhost'/></block></iq>";
+const REMOVE: &str = "<iq type='set' id='r'><query xmlns='jabber:iq:roster'>\
+                      <item jid='juliet@localhost' subscription='remove'/></query></iq>";
+const INVISIBLE: &str =
+    "<iq type='set' id='i'><query xmlns='jabber:iq:privacy'><active name='invisible'/></query></iq>";
+const VISIBLE: &str = "<iq type='set' id='v'><query xmlns='jabber:iq:privacy'><active name='visible'/></query></iq>";
+const AVAILABLE: &str = "<presence/>";
+const UNAVAILABLE: &str = "<presence type='unavailable'/>";
+
+#[derive(Debug, Clone, Copy)]
+enum Location {
+    Unchanged,
+    Moved,
+    Adopted,
+}
+
+const LOCATIONS: [Location; 3] = [Location::Unchanged, Location::Moved, Location::Adopted];
+
+#[tokio::test]
+async fn removing_blocked_contact_reveals_no_session() {
+    let mut leaks = Vec::new();
+    for (name, history) in [
+        ("newer", vec![BLOCK, AVAILABLE]),
+        ("invisible", vec![INVISIBLE, AVAILABLE, BLOCK, VISIBLE]),
+        ("turned invisible", vec![AVAILABLE, INVISIBLE, BLOCK, VISIBLE]),
+        ("unavailable", vec![AVAILABLE, UNAVAILABLE, BLOCK, AVAILABLE]),
+        ("already hidden", vec![AVAILABLE, BLOCK]),
+    ] {
+        for location in LOCATIONS {
+            if count_unavailable(&history, location, REMOVE).await > 0 {
+                leaks.push((name, location));
+            }
+        }
+    }
+    assert!(leaks.is_empty(), "{leaks:?}");
+}
+
+#[tokio::test]
+async fn session_that_was_seen_is_hidden_once() {
+    for history in [vec![AVAILABLE], vec![INVISIBLE, AVAILABLE, VISIBLE]] {
+        for location in LOCATIONS {
+            for revocation in [BLOCK, REMOVE] {
+                let count = count_unavailable(&history, location, revocation).await;
+                assert_eq!(count, 1, "{history:?}, {location:?}, {revocation}");
+            }
+        }
+    }
+}
+
+/// Has Romeo send `history` and relocate, then counts the unavailable presence that `revocation` sends to Juliet.
+async fn count_unavailable(history: &[&str], location: Location, revocation: &str) -> usize {
+    let cluster = ClusterHarness::open(2).await;
+    cluster
+        .harness(1)
+        .make_contacts("juliet@localhost", "romeo@localhost")
+        .await;
+    let mut juliet = cluster.harness(1).online("juliet@localhost/balcony").await;
+    let mut romeo = cluster.harness(2).client(ROMEO).await;
+    for stanza in history {
+        romeo.sends(stanza).await;
+        cluster.settle().await;
+    }
+
+    let mut relocated = match location {
+        Location::Unchanged => romeo,
+        Location::Moved => cluster.resume(&romeo, 2, 1).await,
+        Location::Adopted => adopt(&cluster, &romeo).await,
+    };
+    cluster.settle().await;
+    juliet.skips();
+
+    relocated.sends(revocation).await;
+    cluster.settle().await;
+    std::iter::from_fn(|| juliet.next_stanza())
+        .filter(|stanza| stanza.kind == Kind::Presence(PresenceType::Unavailable))
+        .filter(|stanza| stanza.from.as_ref() == Some(&relocated.session.jid))
+        .count()
+}
+
+/// Kills node 2 and restores the client's session on node 1, as if from a hibernation record.
+async fn adopt(cluster: &ClusterHarness, client: &Client) -> Client {
+    let entry = client.session.entry();
+    let snapshot = client.session.snapshot();
+    cluster.kill(2).await;
+    cluster.settle().await;
+
+    let harness = cluster.harness(1);
+    let router = &harness.router;
+    let account = harness.account(entry.jid.bare_str()).await;
+    account.profile(router.storage()).await.expect("profile should load");
+    let session = router
+        .session_table()
+        .new_session(entry.jid.clone(), &account, client.session.client.clone());
+    session.restore(&entry, snapshot);
+    router
+        .bind_adopted(&session)
+        .await
+        .expect("the resource should be free");
+    harness.client_for_session(session)
+}
