@@ -50,6 +50,8 @@ mod regressions {
         rooms_when_clustering_is_enabled: "1152 1272 1345",
         ban_repeated_after_lossy_failover: "1196",
         clock_set_back_before_takeover: "2031",
+        room_started_before_clustering: "5288",
+        shutdown_with_message_queued_on_peer: "5412",
     }
 }
 

@@ -109,6 +109,14 @@ impl Forwarder {
             .map_err(|_| peer_timeout())
     }
 
+    /// Leaves the messages that peers have not confirmed to be resent by their senders, which never get an ack for them.
+    ///
+    /// Call it before a stopping node leaves the cluster. It could not search its peers' write queues afterwards, so it
+    /// would store those messages a second time. It still takes that risk for senders without stream management.
+    pub fn abandon_unconfirmed(&self) {
+        self.sequencer.abandon_resendable();
+    }
+
     /// Waits until every message sent or received so far, on any node, is committed to the message log. Later messages
     /// get higher IDs.
     ///

@@ -380,6 +380,17 @@ impl Sequencer {
         state.advance_all(router);
     }
 
+    /// Gives up on the submissions that peers have not confirmed, if their senders will resend them.
+    pub(crate) fn abandon_resendable(&self) {
+        let mut state = self.state.lock();
+        let bytes: usize = state
+            .lanes
+            .values_mut()
+            .map(|lane| lane.outbox.abandon_resendable())
+            .sum();
+        state.bytes -= bytes;
+    }
+
     /// Resubmits everything that is in doubt without further delay, so that it stays ahead of newer messages.
     pub(crate) fn resubmit(&self, router: &Arc<Router>) {
         let mut state = self.state.lock();

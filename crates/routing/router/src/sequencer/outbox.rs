@@ -9,7 +9,7 @@ use protocol::{Jid, Stanza, StanzaError};
 use storage::LogId;
 use tokio::{sync::oneshot, time::Instant};
 
-use super::message::Submission;
+use super::{message::Submission, state::LOCAL};
 use crate::{AckGuard, Router};
 
 /// Number of undelivered submissions at which the origin asks for progress reports.
@@ -72,6 +72,16 @@ impl Outbox {
             pending.submission.identity.needs_lookup |= may_be_stored;
             self.unsent.insert(pending.receipt(), pending);
         }
+    }
+
+    /// Drops the submissions that a peer holds and that their senders will resend. Returns their total size.
+    pub(super) fn abandon_resendable(&mut self) -> usize {
+        let abandoned = self.sent.extract_if(.., |_, (node, pending)| {
+            *node != LOCAL && pending.submission.identity.provenance.fingerprint != 0
+        });
+        let bytes: usize = abandoned.map(|(_, (_, pending))| pending.bytes()).sum();
+        self.bytes -= bytes;
+        bytes
     }
 
     /// Sets a submission aside. Returns `true` if the caller must schedule [`Self::unpark`].

@@ -133,6 +133,27 @@ async fn message_whose_confirmation_is_lost_is_stored_once_and_acknowledged() {
 }
 
 #[tokio::test]
+async fn abandoned_submission_is_stored_by_its_sequencer_but_not_acknowledged() {
+    let cluster = ClusterHarness::open(3).await;
+    pin_sequencer(&cluster, 3).await;
+    let mut phone = device(&cluster, 2, "phone").await;
+    let mut romeo = romeo(&cluster).await;
+
+    let outage = async {
+        romeo.sends(&chat(JULIET, 1)).await;
+        assert_eq!(wait_for_messages(&cluster, &mut phone, 1).await, ["1"]);
+        cluster.harness(1).router.forwarder().abandon_unconfirmed();
+    };
+    cluster.without_commits(Box::pin(outage)).await;
+    cluster.settle().await;
+    cluster.leave(1).await;
+    cluster.settle().await;
+
+    assert_eq!(romeo.handled(), 0, "the sender must resend the message");
+    assert_eq!(archive(&mut phone).await, ["1"]);
+}
+
+#[tokio::test]
 async fn identical_messages_both_survive_resubmission() {
     for is_second_stored in [false, true] {
         let case = format!("second message stored: {is_second_stored}");
