@@ -238,6 +238,26 @@ impl ClusterHarness {
         holder.execute("ROLLBACK").await.expect("failed to roll back");
     }
 
+    /// Runs `work` while no node can load a profile from the database.
+    ///
+    /// # Panics
+    /// Panics if the schema cannot be changed.
+    pub async fn without_profiles(&self, work: impl Future<Output = ()>) {
+        let url = database_url(self.dir.path());
+        let mut connection = SqliteConnection::connect(&url)
+            .await
+            .expect("failed to open the database");
+        connection
+            .execute("ALTER TABLE blocked RENAME TO hidden")
+            .await
+            .expect("failed to hide the table");
+        work.await;
+        connection
+            .execute("ALTER TABLE hidden RENAME TO blocked")
+            .await
+            .expect("failed to restore the table");
+    }
+
     /// Sets the flow control window, which is the maximum number of queued frames per link, or removes it with `None`.
     /// As in a real cluster, backpressure starts once the window is half full.
     pub fn set_window(&self, frames: Option<u32>) {

@@ -4,6 +4,7 @@
 use std::{
     collections::{HashMap, HashSet},
     sync::Arc,
+    time::Duration,
 };
 
 use parking_lot::Mutex;
@@ -19,6 +20,8 @@ use crate::contact::{
 /// Maximum number of sessions on other nodes whose directed presence is tracked. Each session's own node already limits
 /// its number of recipients. If an untracked session is lost, it appears online to its recipients until they probe it.
 const MAX_SESSIONS: usize = 10_000;
+/// Interval between attempts to read the blocklist of a lost session's account.
+const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Maps each session on another node to the local users that it has sent directed presence to (RFC 6121 §4.6),
 /// excluding contacts who can see it anyway. The session's own node has the same list, but that list is lost if the
@@ -87,21 +90,59 @@ async fn announce_locally(directed: &PeerDirectedPresence, cx: &Context, lost: &
             cx.send(unavailable(&entry.jid).to(to)).await;
         }
     }
+    let mut deferred = Vec::new();
     for (account, viewers) in viewers(cx, lost) {
-        let viewers = filter_authorized(cx, &account, viewers).await;
+        let authorized = filter_authorized(cx, &account, &viewers).await;
         for entry in lost.iter().filter(|entry| entry.jid.bare_str() == account.as_str()) {
-            for viewer in viewers.iter().filter(|viewer| entry.is_shown_to(&viewer.jid)) {
-                // The client may be back on another node, and its presence can arrive ahead of its directory entry.
-                cx.resync()
-                    .gaps
-                    .add(&viewer.jid, viewer.account.id, [Gap::Presence(entry.jid.to_string())]);
-                if super::gaps::is_published(cx, &entry.jid, &viewer.jid) {
-                    continue;
-                }
-                cx.resync().presence.on_unavailable(&entry.jid, viewer.account.id);
-                send_to_session(viewer, copy_addressed_to(&unavailable(&entry.jid), &viewer.account.jid));
+            if let Some(authorized) = &authorized {
+                notify(cx, entry, authorized);
+                continue;
+            }
+            // The blocklist is unknown, but those who have already seen the session learn nothing new about it.
+            let (aware, unverified): (Vec<_>, Vec<_>) = viewers
+                .iter()
+                .cloned()
+                .partition(|viewer| cx.resync().presence.was_shown(&entry.jid, viewer.account.id));
+            notify(cx, entry, &aware);
+            deferred.push((entry.clone(), unverified));
+        }
+    }
+    if !deferred.is_empty() {
+        tokio::spawn(notify_after_outage(cx.clone(), deferred));
+    }
+}
+
+/// Notifies each lost session's viewers once the database can say who is authorized, unless they have logged out.
+async fn notify_after_outage(cx: Context, mut deferred: Vec<(Arc<SessionEntry>, Vec<Arc<Session>>)>) {
+    while !deferred.is_empty() {
+        tokio::time::sleep(RETRY_INTERVAL).await;
+        if cx.storage().is_unavailable() {
+            continue;
+        }
+        for (entry, mut viewers) in std::mem::take(&mut deferred) {
+            viewers.retain(|viewer| cx.is_bound(&viewer.jid));
+            if viewers.is_empty() {
+                continue;
+            }
+            match filter_authorized(&cx, &entry.jid.to_bare(), &viewers).await {
+                Some(authorized) => notify(&cx, &entry, &authorized),
+                None => deferred.push((entry, viewers)),
             }
         }
+    }
+}
+
+fn notify(cx: &Context, lost: &SessionEntry, viewers: &[Arc<Session>]) {
+    for viewer in viewers.iter().filter(|viewer| lost.is_shown_to(&viewer.jid)) {
+        // The client may be back on another node, and its presence can arrive ahead of its directory entry.
+        cx.resync()
+            .gaps
+            .add(&viewer.jid, viewer.account.id, [Gap::Presence(lost.jid.to_string())]);
+        if super::gaps::is_published(cx, &lost.jid, &viewer.jid) {
+            continue;
+        }
+        cx.resync().presence.on_unavailable(&lost.jid, viewer.account.id);
+        send_to_session(viewer, copy_addressed_to(&unavailable(&lost.jid), &viewer.account.jid));
     }
 }
 
@@ -193,17 +234,13 @@ fn watched_by_roster(account: &Account) -> impl Iterator<Item = Jid> + use<> {
     contacts.into_iter().flatten().chain([account.jid.clone()])
 }
 
-/// Filters `viewers` to those allowed to see the account. Keeps them all if the database is unavailable, so that no one
-/// is left with stale presence.
-async fn filter_authorized(cx: &Context, account: &Jid, viewers: Vec<Arc<Session>>) -> Vec<Arc<Session>> {
-    let Ok(Some(account)) = cx.find_account(account).await else {
-        return viewers;
-    };
-    match account.profile(cx.storage()).await {
-        Ok(_) => viewers
-            .into_iter()
-            .filter(|viewer| may_see(&account, &viewer.jid))
-            .collect(),
-        Err(_) => viewers,
+/// Filters `viewers` to those allowed to see the account. Returns `None` if the database is unavailable.
+async fn filter_authorized(cx: &Context, account: &Jid, viewers: &[Arc<Session>]) -> Option<Vec<Arc<Session>>> {
+    let mut authorized = viewers.to_vec();
+    // A guest or a deleted account has no stored blocklist.
+    if let Some(account) = cx.find_account(account).await.ok()? {
+        account.profile(cx.storage()).await.ok()?;
+        authorized.retain(|viewer| may_see(&account, &viewer.jid));
     }
+    Some(authorized)
 }

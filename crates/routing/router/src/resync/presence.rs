@@ -56,6 +56,15 @@ impl OwedPresence {
         }
     }
 
+    /// Returns whether `viewer` is known to have been sent available presence from the remote `session`.
+    #[must_use]
+    pub fn was_shown(&self, session: &Jid, viewer: AccountId) -> bool {
+        self.shown
+            .lock()
+            .get(session)
+            .is_some_and(|record| record.viewers.contains(&viewer.get()))
+    }
+
     /// Records that `viewer` was sent unavailable presence from the remote `session`.
     pub fn on_unavailable(&self, session: &Jid, viewer: AccountId) {
         let mut shown = self.shown.lock();

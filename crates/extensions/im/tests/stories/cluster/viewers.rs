@@ -54,6 +54,47 @@ async fn session_that_was_seen_is_hidden_once() {
     }
 }
 
+#[tokio::test]
+async fn lost_session_is_not_revealed_while_blocklist_is_unreadable() {
+    let cluster = ClusterHarness::open(2).await;
+    let harness = cluster.harness(1);
+    for contact in ["juliet@localhost", "nurse@localhost", "friar@localhost"] {
+        cluster.harness(2).make_contacts(contact, "romeo@localhost").await;
+    }
+    // Romeo is online first, so node 1 has no reason to load his profile.
+    let mut romeo = cluster.harness(2).client(ROMEO).await;
+    romeo.sends(BLOCK).await;
+    romeo.sends(AVAILABLE).await;
+    cluster.settle().await;
+    let mut juliet = harness.online("juliet@localhost/balcony").await;
+    let mut nurse = harness.online("nurse@localhost/kitchen").await;
+    let mut friar = harness.online("friar@localhost/cell").await;
+    cluster.settle().await;
+    for client in [&mut juliet, &mut nurse, &mut friar] {
+        client.skips();
+    }
+    // Forget that the friar has seen Romeo, as a node does beyond its limit of tracked viewers.
+    harness
+        .router
+        .context()
+        .resync()
+        .presence
+        .on_unavailable(&romeo.session.jid, friar.session.account.id);
+
+    let outage = async {
+        cluster.kill(2).await;
+        cluster.settle().await;
+        juliet.receives_nothing();
+        friar.receives_nothing();
+        nurse.receives("<presence type='unavailable' from='romeo@localhost/orchard' to='nurse@localhost'/>");
+    };
+    cluster.without_profiles(Box::pin(outage)).await;
+
+    friar.waits_for_stanza().await;
+    friar.receives("<presence type='unavailable' from='romeo@localhost/orchard' to='friar@localhost'/>");
+    juliet.receives_nothing();
+}
+
 /// Has Romeo send `history` and relocate, then counts the unavailable presence that `revocation` sends to Juliet.
 async fn count_unavailable(history: &[&str], location: Location, revocation: &str) -> usize {
     let cluster = ClusterHarness::open(2).await;
