@@ -215,10 +215,16 @@ async fn late_revocation_does_not_reveal_newer_resource() {
             cluster.heal(1, 2);
             cluster.settle().await;
 
-            let mut hidden: Vec<String> = std::iter::from_fn(|| juliet.next_stanza())
-                .filter(|presence| presence.kind == Kind::Presence(PresenceType::Unavailable))
-                .filter_map(|presence| presence.from.as_ref()?.resource().map(str::to_owned))
-                .collect();
+            // The resync sends its presence in the background, possibly after a roster push.
+            let mut hidden = Vec::new();
+            while hidden.is_empty() {
+                juliet.waits_for_stanza().await;
+                cluster.settle().await;
+                hidden = std::iter::from_fn(|| juliet.next_stanza())
+                    .filter(|presence| presence.kind == Kind::Presence(PresenceType::Unavailable))
+                    .filter_map(|presence| presence.from.as_ref()?.resource().map(str::to_owned))
+                    .collect();
+            }
             hidden.dedup();
             assert_eq!(hidden, ["old"], "{notice}: {stanza}");
         }
