@@ -489,7 +489,10 @@ async fn desktop_without_carbons_gets_messages_during_hibernation() {
         world.expect_pushes(1).await;
     }
     world.settle().await;
-    assert_eq!(bodies(&lost.resume(&world.server).await.receive_all().await), [1, 2]);
+    // The desktop's login made a replay due, which the phone's backlog waits for.
+    let mut phone = lost.resume(&world.server).await;
+    assert_eq!(phone.bodies(2).await, [1, 2]);
+    assert_eq!(bodies(&phone.receive_all().await), [0; 0]);
     assert_eq!(bodies(&desktop.receive_all().await), [0; 0]);
 }
 
