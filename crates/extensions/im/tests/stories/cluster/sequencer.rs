@@ -138,6 +138,7 @@ async fn abandoned_submission_is_stored_by_its_sequencer_but_not_acknowledged() 
     pin_sequencer(&cluster, 3).await;
     let mut phone = device(&cluster, 2, "phone").await;
     let mut romeo = romeo(&cluster).await;
+    router::resend::on_enabled(&cluster.harness(1).router, &romeo.session);
 
     let outage = async {
         romeo.sends(&chat(JULIET, 1)).await;
