@@ -34,7 +34,7 @@ impl InboxEntry {
     }
 
     /// Returns the message's place in the account's order, if it has one.
-    fn stanza_id(&self) -> Option<LogId> {
+    pub(crate) fn stanza_id(&self) -> Option<LogId> {
         match self {
             Self::Stanza(delivery) if delivery.is_sequenced_carbon => Some(delivery.sent_id),
             _ => self.log_id(),

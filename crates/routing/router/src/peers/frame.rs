@@ -113,6 +113,8 @@ pub(crate) enum Frame<'a> {
         #[serde(borrow)]
         to: Target<'a>,
         log_id: Option<i64>,
+        /// The message's place in the account's order, which a carbon has even without a row.
+        stanza_id: Option<LogId>,
         is_held: bool,
         #[serde(serialize_with = "write")]
         stanza: &'a [u8],

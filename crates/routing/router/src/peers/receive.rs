@@ -18,8 +18,8 @@ use super::{
     notice_queue::{LastNotice, NoticeQueue},
 };
 use crate::{
-    Account, Accounts, Admission, ClusterState, Context, Core, DeviceHooks, Features, Forwarder, Gap, InboxEntry,
-    Replayer, Router, RoutingState, Services, SessionDirectory, SessionTransfers, Tracer,
+    Account, Accounts, Admission, ClusterState, Context, Core, Delivery, DeviceHooks, Features, Forwarder, Gap,
+    InboxEntry, Replayer, Router, RoutingState, Services, SessionDirectory, SessionTransfers, Tracer,
     correspondents::{self, CorrespondentLog},
     presence,
     resync::{gaps::is_current, presence::presence_gaps},
@@ -88,10 +88,11 @@ impl Router {
             Frame::Transferred {
                 to,
                 log_id,
+                stanza_id,
                 is_held,
                 stanza,
             } => {
-                if let Some(waiting) = parse_transferred(node, log_id.map(LogId::from_raw), stanza) {
+                if let Some(waiting) = parse_transferred(node, log_id.map(LogId::from_raw), stanza_id, stanza) {
                     self.transfers.on_transferred(self, node, &to, waiting, is_held).await;
                 }
             }
@@ -518,9 +519,13 @@ impl Replayer {
 }
 
 /// Decodes an entry forwarded by a session's old node, which is either a stanza or a row reference.
-fn parse_transferred(node: u64, row: Option<LogId>, stanza: &[u8]) -> Option<InboxEntry> {
+fn parse_transferred(node: u64, row: Option<LogId>, stanza_id: Option<LogId>, stanza: &[u8]) -> Option<InboxEntry> {
     match (row, stanza.is_empty()) {
         (Some(row), true) => Some(InboxEntry::Spilled(row)),
+        (None, _) if stanza_id.is_some() => {
+            let carbon = frame::decode_stanza(node, stanza)?;
+            Some(InboxEntry::Stanza(Delivery::carbon(carbon, stanza_id)))
+        }
         (log_id, _) => Some(InboxEntry::Stanza(delivery(
             frame::decode_stanza(node, stanza)?,
             log_id,

@@ -127,6 +127,7 @@ impl SessionTransfers {
         let frame = Frame::Transferred {
             to: target(session, generation),
             log_id: entry.log_id().map(LogId::raw),
+            stanza_id: entry.stanza_id(),
             is_held,
             stanza: &stanza,
         };

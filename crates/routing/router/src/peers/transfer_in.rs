@@ -286,9 +286,11 @@ impl SessionTransfers {
         let Some(session) = self.find_session(to.generation, &full_jid) else {
             return self.return_transferred(router, node, to, &full_jid, entry).await;
         };
+        if let Some(id) = entry.stanza_id() {
+            self.storage.log().observe(id);
+            session.position.receive_transferred(id);
+        }
         if let Some(row) = entry.log_id() {
-            self.storage.log().observe(row);
-            session.position.skip_to(row);
             let in_flight = session.account.in_flight();
             if in_flight.receive_transferred(row, &full_jid, node, to.generation) {
                 self.forwarder.notify_released(

@@ -7,7 +7,7 @@
 //! 2. A barrier fences the dead node's writes, and waits until all peers route to the session.
 //! 3. The archived messages after the position are placed ahead of the held ones.
 
-use std::{cell::RefCell, sync::Arc, time::Duration};
+use std::{cell::RefCell, collections::BTreeSet, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
 use protocol::{Stanza, StreamCondition, StreamError, xep::carbons::Carbon};
@@ -59,6 +59,8 @@ struct Position {
     last: LogId,
     /// The position at which the session arrived on this node. It applies until the old node has forwarded everything.
     initial: LogId,
+    /// The messages after `initial` that the old node has forwarded. Bounded by the size of its inbox.
+    transferred: Vec<LogId>,
     gap: Option<Box<Gap>>,
     /// Messages that came from the archive, and whose frames may still be in transit. Sorted.
     filled: Box<[LogId]>,
@@ -102,6 +104,15 @@ impl ArchivePosition {
         position.last = position.last.max(id);
     }
 
+    /// Records that the session's old node has forwarded this message. Earlier ones may still be missing.
+    pub(crate) fn receive_transferred(&self, id: LogId) {
+        let mut position = self.0.lock();
+        position.last = position.last.max(id);
+        if id > position.initial {
+            position.transferred.push(id);
+        }
+    }
+
     /// Returns whether a message that a peer has forwarded was already read from the archive.
     pub(crate) fn is_filled(&self, id: LogId) -> bool {
         let mut position = self.0.lock();
@@ -127,6 +138,7 @@ impl Position {
         Self {
             last,
             initial: last,
+            transferred: Vec::new(),
             gap: None,
             filled: Box::default(),
         }
@@ -295,7 +307,8 @@ async fn try_fill(router: &Arc<Router>, session: &Arc<Session>) -> bool {
         let Some(gap) = position.gap.take_if(|gap| gap.version == version) else {
             return false;
         };
-        missed.retain(|(id, _)| gap.before.is_none_or(|before| *id < before));
+        let transferred: BTreeSet<_> = std::mem::take(&mut position.transferred).into_iter().collect();
+        missed.retain(|(id, _)| gap.before.is_none_or(|before| *id < before) && !transferred.contains(id));
         position.filled = missed.iter().map(|(id, _)| *id).collect();
         gap
     };
