@@ -28,7 +28,6 @@ const REQUIRED_PACKAGES: &[(&str, &str)] = &[
     ("javac", "default-jdk-headless"),
     ("ldbmodify", "ldb-tools"),
     ("lsof", "lsof"),
-    ("mariadbd", "mariadb-server"),
     ("mvn", "maven"),
     ("nginx", "nginx"),
     ("openssl", "openssl"),
@@ -43,6 +42,8 @@ const REQUIRED_PACKAGES: &[(&str, &str)] = &[
     ("slapd", "slapd"),
     ("tmux", "tmux"),
     ("turnserver", "coturn"),
+    // Galera needs this script, which mariadb-server-core lacks.
+    ("wsrep_sst_rsync", "mariadb-server"),
 ];
 
 /// Installs whichever required packages are missing.
