@@ -10,12 +10,26 @@ const { createClient } = require("stanza");
 
 const TRANSPORT = SERVICE.startsWith("wss:") ? "websocket" : "bosh";
 
+// COMPAT(stanza.js, 12.22): handles BOSH responses as they arrive on its two connections, although XEP-0124 §14.2
+// requires request order.
+function orderResponses(transport) {
+  let previous = Promise.resolve();
+  for (const channel of transport.channels) {
+    const send = channel.send.bind(channel);
+    channel.send = (rid, body) => {
+      previous = Promise.all([send(rid, body), previous]).then(([response]) => response);
+      return previous;
+    };
+  }
+}
+
 export class Session extends Inbox {
   constructor(name, password) {
     super(name);
     this.mechanism = undefined;
     this.client = createClient({ jid: this.address, password, transports: { [TRANSPORT]: SERVICE } });
     this.client.on("message", (message) => this.keep(message.body));
+    if (TRANSPORT === "bosh") this.client.once("stream:start", () => orderResponses(this.client.transport));
     this.client.on("raw:outgoing", (xml) => {
       this.mechanism = /<auth [^>]*mechanism="([^"]+)"/.exec(xml)?.[1] ?? this.mechanism;
     });
