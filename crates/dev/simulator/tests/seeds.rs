@@ -11,27 +11,33 @@ macro_rules! runs {
         #[ignore = "slow"]
         fn $name() {
             crate::check($arguments, &[$($anomaly)?]);
-    }
+        }
     )+};
 }
 
-// Together, these seeds reach every kind of fault and every cluster size.
+// Default tier. With `seed_replays_exactly`, these take about two minutes on two cores.
 mod guarantees_hold {
     runs! {
         with_clustering_disabled: "1",
-        with_crash_and_full_disk: "2",
         with_slow_links_and_partition: "5",
-        with_clock_jump_on_single_node: "7",
-        with_full_links: "22",
         with_shutdown_and_unknown_commits: "26",
-        with_lost_commits: "29",
-        without_faults_and_with_stalled_database: "30",
         with_database_outage: "31",
-        with_split_and_pause: "--from 1 --count 1 --nodes 5 --with Split,Pause",
+    }
+}
+
+// Full tier. These seeds add the remaining kinds of fault and cluster sizes.
+mod other_faults {
+    runs! {
+        clock_jump_on_single_node: "7",
+        full_links: "22",
+        lost_commits: "29",
+        stalled_database: "30",
+        split_and_pause: "--from 1 --count 1 --nodes 5 --with Split,Pause",
     }
 }
 
 runs! {
+    // Has a crash and a full disk, and also fails on any violation.
     seed_replays_exactly: "2 --check-determinism",
     // Only in `cargo xtask soak`.
     hundred_seeds_replay_exactly: "--from 1 --count 100 --check-determinism",
