@@ -13,8 +13,8 @@ use router::{
 
 use crate::contact::audience::{
     self, PRESENCE_FEATURE, available_sessions, broadcast, broadcast_cost, copy_addressed_to, fetch_presence,
-    hide_local_presence, is_visible, is_visible_to, may_see, probe, send_to_session, show_local_presence,
-    show_presence, unavailable,
+    hide_from_former_watchers, hide_local_presence, is_visible, is_visible_to, may_see, probe, send_to_session,
+    show_local_presence, show_presence, unavailable,
 };
 use node_loss::PeerDirectedPresence;
 
@@ -277,6 +277,7 @@ async fn handle_unavailable(cx: &Context, session: &Session, stanza: Stanza) -> 
 async fn handle_session_end(cx: &Context, session: &Session) {
     let was_available = session.set_unavailable();
     broadcast_unavailable(cx, session, &unavailable(&session.jid), was_available).await;
+    hide_from_former_watchers(cx, session).await;
     if (was_available || !session.has_been_available()) && !session.is_invisible() {
         record_last_logout(cx, &session.account, "");
     }

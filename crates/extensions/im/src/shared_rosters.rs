@@ -189,9 +189,9 @@ impl AffectedAccount<'_> {
             if let Some(presence) = session.visible_presence() {
                 session.viewers.add(&changes.added_watchers);
                 cx.broadcast_presence(&presence, changes.added_watchers.clone()).await;
-                let former_viewers = session.viewers.take(&changes.removed_watchers);
-                cx.broadcast_presence(&unavailable(&session.jid), former_viewers).await;
             }
+            let former_viewers = session.viewers.take(&changes.removed_watchers);
+            cx.broadcast_presence(&unavailable(&session.jid), former_viewers).await;
             if session.priority().is_some() {
                 cx.send_to_nodes(PRESENCE_FEATURE, &changes.newly_watched, &probe(&session.jid));
             }

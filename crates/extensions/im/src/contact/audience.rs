@@ -3,7 +3,7 @@
 use std::{collections::HashSet, sync::Arc};
 
 use protocol::{Jid, Kind, PresenceType, Stanza};
-use router::{Account, Context, Delivery, Profile, Session};
+use router::{Account, Context, Delivery, Gap, Profile, Session};
 
 use crate::VcardAudience;
 
@@ -111,19 +111,44 @@ pub(crate) async fn hide_presence(cx: &Context, account: &Account, to: &Jid) {
 
 /// Performs [`hide_presence`] for the sessions on this node.
 pub(crate) async fn hide_local_presence(cx: &Context, account: &Account, to: &Jid) {
-    for session in available_sessions(cx, &account.jid) {
+    for session in cx.local_sessions(&account.jid) {
         hide_session(cx, &session, to).await;
     }
 }
 
-/// Performs [`hide_presence`] for one available session.
+/// Performs [`hide_presence`] for one session. An invisible or unavailable session can still have viewers, because
+/// its last broadcast skipped those who had just lost access.
 pub(crate) async fn hide_session(cx: &Context, session: &Session, to: &Jid) {
     // Another node may have restored access while the request was in flight.
-    if may_see(&session.account, to) || session.is_invisible() {
+    if may_see(&session.account, to) && session.visible_presence().is_some() {
         return;
     }
     for viewer in session.viewers.take([to]) {
         cx.send(unavailable(&session.jid).to(viewer)).await;
+    }
+}
+
+/// Hides the session from viewers who have lost access, for when a [`hide_presence`] request may never reach it.
+pub(crate) async fn hide_from_former_watchers(cx: &Context, session: &Session) {
+    let account = &session.account;
+    let Some(profile) = account.loaded_profile() else {
+        return;
+    };
+
+    // Viewers are stored as hashes, so their JIDs have to come from the roster and the recent list changes.
+    let mut candidates: Vec<Jid> = profile.contacts().iter().map(|(jid, _)| jid.clone()).collect();
+    for change in account.push_ledger.recent() {
+        if let Gap::RosterItem(address) | Gap::BlocklistItem(address) = change
+            && let Ok(jid) = address.parse::<Jid>()
+        {
+            candidates.push(jid.to_bare());
+        }
+    }
+
+    for jid in candidates {
+        if session.viewers.contains(&jid) && !may_see(account, &jid) {
+            hide_session(cx, session, &jid).await;
+        }
     }
 }
 
@@ -134,10 +159,10 @@ pub(crate) async fn update_watchers(cx: &Context, account: &Account, before: &Pr
     let new = cx.watchers(account);
     let hidden: Vec<Jid> = old.difference(&new).cloned().collect();
     let shown: Vec<Jid> = new.difference(&old).cloned().collect();
-    for session in available_sessions(cx, &account.jid) {
+    for session in cx.local_sessions(&account.jid) {
+        cx.broadcast_presence(&unavailable(&session.jid), session.viewers.take(&hidden))
+            .await;
         if let Some(presence) = session.visible_presence() {
-            cx.broadcast_presence(&unavailable(&session.jid), session.viewers.take(&hidden))
-                .await;
             session.viewers.add(&shown);
             cx.broadcast_presence(&presence, shown.clone()).await;
         }

@@ -6,12 +6,16 @@ use protocol::Jid;
 use router::{Context, Gap, Session};
 
 use crate::contact::audience::{
-    broadcast, fetch_presence, hide_session, may_see, send_to_session, show_local_presence, unavailable,
+    broadcast, fetch_presence, hide_from_former_watchers, hide_session, may_see, send_to_session, show_local_presence,
+    unavailable,
 };
 
 pub(super) async fn fill(cx: &Context, session: &Session, gap: &Gap) {
     let account = &session.account;
-    if session.priority().is_none() {
+    if *gap == Gap::Unknown {
+        hide_from_former_watchers(cx, session).await;
+    }
+    if session.priority().is_none() && !matches!(gap, Gap::Hide(_) | Gap::Viewer(_)) {
         return;
     }
     let address = match gap {
@@ -38,7 +42,7 @@ pub(super) async fn fill(cx: &Context, session: &Session, gap: &Gap) {
         Gap::Hide(_) => hide_session(cx, session, &jid).await,
         Gap::Viewer(_) => {
             session.viewers.add([&jid]);
-            // The viewer may have lost access before this node knew of it.
+            // The viewer may have lost access, or the session its visibility, before this node knew of the viewer.
             hide_session(cx, session, &jid).await;
         }
         _ => {}

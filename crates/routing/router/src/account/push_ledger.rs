@@ -128,7 +128,8 @@ impl PushLedger {
     }
 
     /// Returns the most recently changed entries.
-    pub(crate) fn recent(&self) -> Vec<Gap> {
+    #[must_use]
+    pub fn recent(&self) -> Vec<Gap> {
         let entries = self.0.lock();
         let mut recent: Vec<_> = entries.0.iter().map(|(entry, (_, at))| (*at, entry)).collect();
         recent.sort_unstable();

@@ -26,7 +26,7 @@ pub struct Viewers(Mutex<State>);
 #[derive(Debug, Default)]
 struct State {
     fingerprints: HashSet<u64>,
-    /// The viewers added since a transfer started, if one has.
+    /// The viewers added or removed since a transfer started, if one has.
     since_export: Option<BTreeSet<Gap>>,
 }
 
@@ -46,15 +46,28 @@ impl Viewers {
         }
     }
 
+    /// Returns whether `viewer` was recorded. Unlike [`Self::take`], this assumes nothing about a full set.
+    #[must_use]
+    pub fn contains(&self, viewer: &Jid) -> bool {
+        self.0.lock().fingerprints.contains(&fingerprint(viewer))
+    }
+
     /// Removes and returns the viewers among `candidates`. The caller must send them unavailable presence.
     pub fn take<'a>(&self, candidates: impl IntoIterator<Item = &'a Jid>) -> Vec<Jid> {
         let mut state = self.0.lock();
         let is_full = state.fingerprints.len() >= MAX_VIEWERS;
-        candidates
+        let viewers: Vec<Jid> = candidates
             .into_iter()
             .filter(|jid| is_full || state.fingerprints.remove(&fingerprint(jid)))
             .cloned()
-            .collect()
+            .collect();
+
+        // Peers that already know of the takeover discard this node's unavailable presence, so the new node repeats it.
+        if let Some(gaps) = &mut state.since_export {
+            let room = MAX_VIEWERS.saturating_sub(gaps.len());
+            gaps.extend(viewers.iter().take(room).map(|viewer| Gap::Hide(viewer.to_string())));
+        }
+        viewers
     }
 
     /// Returns the set for a transfer to another node.
@@ -70,7 +83,7 @@ impl Viewers {
         self.0.lock().fingerprints.extend(fingerprints);
     }
 
-    /// Returns the viewers that were added too late for [`Self::export`].
+    /// Returns the viewers that were added or removed too late for [`Self::export`].
     pub(crate) fn finish_export(&self) -> BTreeSet<Gap> {
         self.0.lock().since_export.take().unwrap_or_default()
     }
