@@ -1,6 +1,7 @@
 //! A contact who loses access receives unavailable presence from exactly the sessions that it has seen.
 
 use protocol::{Kind, PresenceType};
+use router::Gap;
 use testkit::{test_cluster::ClusterHarness, test_router::Client};
 
 const ROMEO: &str = "romeo@localhost/orchard";
@@ -95,6 +96,81 @@ async fn lost_session_is_not_revealed_while_blocklist_is_unreadable() {
     juliet.receives_nothing();
 }
 
+#[tokio::test]
+async fn late_revocation_hides_session_that_is_no_longer_visible() {
+    for change in [INVISIBLE, UNAVAILABLE] {
+        let (cluster, mut romeo, mut juliet) = with_delayed_revocation(BLOCK).await;
+        romeo.sends(change).await;
+        cluster.heal(1, 2);
+        cluster.settle().await;
+        assert_eq!(take_unavailable(&mut juliet), 1, "{change}");
+    }
+}
+
+#[tokio::test]
+async fn session_that_ends_ahead_of_revocation_notice_is_hidden() {
+    for revocation in [BLOCK, REMOVE] {
+        let (cluster, romeo, mut juliet) = with_delayed_revocation(revocation).await;
+        romeo.leaves().await;
+        cluster.heal(1, 2);
+        cluster.settle().await;
+        assert_eq!(take_unavailable(&mut juliet), 1, "{revocation}");
+    }
+}
+
+#[tokio::test]
+async fn session_that_moves_during_fault_is_hidden_despite_lost_notice() {
+    let (cluster, romeo, mut juliet) = with_delayed_revocation(BLOCK).await;
+    cluster.drop_frames(1, 2);
+    cluster.heal(1, 2);
+    let moved = cluster.resume(&romeo, 2, 1).await;
+    let cx = cluster.harness(1).router.context();
+    cx.resync()
+        .gaps
+        .add(&moved.session.jid, moved.session.account.id, [Gap::Unknown]);
+
+    resync(&cluster, 1).await;
+    assert_eq!(take_unavailable(&mut juliet), 1);
+}
+
+#[tokio::test]
+async fn viewer_that_old_node_removes_during_move_is_hidden_by_new_node() {
+    let (cluster, romeo, mut juliet) = with_delayed_revocation(BLOCK).await;
+    cluster.heal(1, 2);
+    // Node 2 handles the revocation after the takeover, but before it learns of it.
+    let _moved = cluster.resume(&romeo, 2, 1).await;
+
+    resync(&cluster, 2).await;
+    resync(&cluster, 1).await;
+    assert_eq!(take_unavailable(&mut juliet), 1);
+}
+
+/// Has Romeo send `revocation` on node 1. His session on node 2 has the new profile, but the link from node 1 is cut.
+async fn with_delayed_revocation(revocation: &str) -> (ClusterHarness, Client, Client) {
+    let cluster = ClusterHarness::open(2).await;
+    let harness = cluster.harness(1);
+    harness.make_contacts("juliet@localhost", "romeo@localhost").await;
+    let mut juliet = harness.online("juliet@localhost/balcony").await;
+    let mut laptop = harness.client("romeo@localhost/laptop").await;
+    let romeo = cluster.harness(2).online(ROMEO).await;
+    cluster.settle().await;
+    juliet.skips();
+
+    cluster.cut(1, 2);
+    laptop.sends(revocation).await;
+    let router = &cluster.harness(2).router;
+    router.accounts().reload_profile("romeo@localhost");
+    let account = &romeo.session.account;
+    account.profile(router.storage()).await.expect("profile should load");
+    (cluster, romeo, juliet)
+}
+
+async fn resync(cluster: &ClusterHarness, node: u64) {
+    let cx = cluster.harness(node).router.context();
+    cx.resync().run(&cx).await.expect("database call should succeed");
+    cluster.settle().await;
+}
+
 /// Has Romeo send `history` and relocate, then counts the unavailable presence that `revocation` sends to Juliet.
 async fn count_unavailable(history: &[&str], location: Location, revocation: &str) -> usize {
     let cluster = ClusterHarness::open(2).await;
@@ -119,9 +195,14 @@ async fn count_unavailable(history: &[&str], location: Location, revocation: &st
 
     relocated.sends(revocation).await;
     cluster.settle().await;
+    take_unavailable(&mut juliet)
+}
+
+/// Reads all of Juliet's stanzas, and counts the unavailable presence from Romeo's session.
+fn take_unavailable(juliet: &mut Client) -> usize {
     std::iter::from_fn(|| juliet.next_stanza())
         .filter(|stanza| stanza.kind == Kind::Presence(PresenceType::Unavailable))
-        .filter(|stanza| stanza.from.as_ref() == Some(&relocated.session.jid))
+        .filter(|stanza| stanza.from.as_ref().is_some_and(|from| from.as_str() == ROMEO))
         .count()
 }
 
