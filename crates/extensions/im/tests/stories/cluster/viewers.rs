@@ -145,6 +145,30 @@ async fn viewer_that_old_node_removes_during_move_is_hidden_by_new_node() {
     assert_eq!(take_unavailable(&mut juliet), 1);
 }
 
+#[tokio::test]
+async fn viewer_that_old_node_adds_during_move_is_reported_to_new_node() {
+    for (change, expected) in [(AVAILABLE, 0), (BLOCK, 1), (INVISIBLE, 1), (UNAVAILABLE, 1)] {
+        let cluster = ClusterHarness::open(2).await;
+        let harness = cluster.harness(1);
+        harness.make_contacts("juliet@localhost", "romeo@localhost").await;
+        let mut juliet = harness.online("juliet@localhost/balcony").await;
+        let romeo = cluster.harness(2).online(ROMEO).await;
+        cluster.settle().await;
+
+        let mut moved = cluster.resume_unsettled(&romeo, 2, 1).await;
+        // The old node does this when it responds to a probe.
+        romeo.session.viewers.add([&juliet.session.jid]);
+        cluster.settle().await;
+        moved.sends(change).await;
+        cluster.settle().await;
+        juliet.skips();
+
+        resync(&cluster, 2).await;
+        resync(&cluster, 1).await;
+        assert_eq!(take_unavailable(&mut juliet), expected, "{change}");
+    }
+}
+
 /// Has Romeo send `revocation` on node 1. His session on node 2 has the new profile, but the link from node 1 is cut.
 async fn with_delayed_revocation(revocation: &str) -> (ClusterHarness, Client, Client) {
     let cluster = ClusterHarness::open(2).await;
