@@ -242,7 +242,9 @@ impl Account {
         has_timed_out && (storage.is_unavailable() || storage.log().is_stalled())
     }
 
-    pub(crate) fn is_fresh(&self) -> bool {
+    /// Returns whether the profile has been reloaded since it was last invalidated.
+    #[must_use]
+    pub fn is_fresh(&self) -> bool {
         self.invalidations.load(Ordering::Acquire) == self.invalidations_at_load.load(Ordering::Acquire)
     }
 

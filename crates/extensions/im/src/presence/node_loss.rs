@@ -166,34 +166,73 @@ fn record_logouts(cx: &Context, lost: &[Arc<SessionEntry>]) {
 fn announce_to_remote_servers(cx: &Context, lost: &[Arc<SessionEntry>]) {
     let local_node = cx.node();
     let available = lost.iter().filter(|entry| entry.is_shown());
-    let lost: Vec<Jid> = available.map(|entry| entry.jid.clone()).collect();
+    let lost: Vec<Arc<SessionEntry>> = available.cloned().collect();
     // A node that has left the cluster no longer sees its former peers, but their clients are still online.
     if lost.is_empty() || cx.is_standalone() || cx.nodes().into_iter().any(|node| node < local_node) {
         return;
     }
     let context = cx.clone();
     cx.spawn(async move {
-        for session in lost {
-            for contact in remote_watchers(&context, &session).await {
-                // The client may have reconnected in the meantime.
-                if !context.is_bound(&session) {
-                    context.send(unavailable(&session).to(contact)).await;
-                }
-            }
+        let deferred = notify_remote_watchers(&context, lost).await;
+        if !deferred.is_empty() {
+            // Untracked, so that draining this node does not wait for the database.
+            tokio::spawn(notify_remote_after_outage(context, deferred));
         }
     });
 }
 
-/// Returns the remote contacts who can see the account's presence, or an empty list if the database is unavailable.
-async fn remote_watchers(cx: &Context, session: &Jid) -> Vec<Jid> {
-    let Ok(Some(account)) = cx.find_account(&session.to_bare()).await else {
-        return Vec::new();
-    };
-    if account.profile(cx.storage()).await.is_err() {
-        return Vec::new();
+/// Notifies the remote contacts of each lost session. Returns the sessions whose contacts could not be read.
+async fn notify_remote_watchers(cx: &Context, lost: Vec<Arc<SessionEntry>>) -> Vec<Arc<SessionEntry>> {
+    let mut deferred = Vec::new();
+    for entry in lost {
+        let Some(contacts) = remote_watchers(cx, &entry).await else {
+            deferred.push(entry);
+            continue;
+        };
+        for contact in contacts {
+            // The client may have become available again in the meantime.
+            if super::gaps::is_published(cx, &entry.jid, &contact) {
+                continue;
+            }
+            cx.send(unavailable(&entry.jid).to(contact.clone())).await;
+            if cx.is_bound(&entry.jid) {
+                // The successor's presence may have gone out ahead of its directory entry.
+                cx.resync()
+                    .gaps
+                    .add_by_jid(cx, &entry.jid, Gap::Probe(contact.to_string()));
+            }
+        }
     }
+    deferred
+}
+
+/// Retries [`notify_remote_watchers`] until it succeeds or this node leaves the cluster.
+async fn notify_remote_after_outage(cx: Context, mut deferred: Vec<Arc<SessionEntry>>) {
+    while !deferred.is_empty() {
+        tokio::time::sleep(RETRY_INTERVAL).await;
+        if cx.is_standalone() {
+            return;
+        }
+        if cx.is_active() && !cx.storage().is_unavailable() {
+            deferred = notify_remote_watchers(&cx, deferred).await;
+        }
+    }
+}
+
+/// Returns the remote contacts who can see the account's presence, or `None` if the database is unavailable.
+async fn remote_watchers(cx: &Context, lost: &SessionEntry) -> Option<Vec<Jid>> {
+    let account = cx.find_account(&lost.jid.to_bare()).await.ok()?;
+    let Some(account) = account.filter(|account| account.id.get() == lost.account) else {
+        return Some(Vec::new());
+    };
+    account.profile(cx.storage()).await.ok()?;
+    // A failed reload leaves the old profile, which may predate a subscription or a block.
+    if !account.is_fresh() {
+        return None;
+    }
+
     let watchers = cx.watchers(&account).into_iter();
-    watchers.filter(|jid| !cx.hosts().contains(jid.domain())).collect()
+    Some(watchers.filter(|jid| !cx.hosts().contains(jid.domain())).collect())
 }
 
 /// Maps each account with lost sessions to the available local sessions that watch its presence.
