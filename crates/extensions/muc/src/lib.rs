@@ -27,6 +27,7 @@ mod channel_search;
 mod config;
 mod creation;
 mod directory;
+mod dropped_sessions;
 mod durable_occupancy;
 mod fan_out;
 mod ghosts;

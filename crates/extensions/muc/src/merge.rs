@@ -163,15 +163,20 @@ pub(crate) fn catch_up_notifications(
 
 /// Builds the unavailable presence for an occupant who was lost along with a node.
 pub(crate) fn unavailable(state: &RoomState, nick: &str, codes: &[u16], to: Vec<Jid>) -> Option<Notification> {
+    let presence = unavailable_from(state.jid.with_resource(nick).ok()?, codes);
+    Some(Notification::directed(presence, to))
+}
+
+/// Like [`unavailable`], for callers that do not have the room's state.
+pub(crate) fn unavailable_from(occupant: Jid, codes: &[u16]) -> Stanza {
     let item = Item {
         affiliation: Some(Affiliation::None),
         role: Some(Role::None),
         ..Item::default()
     };
-    let presence = Stanza::presence(PresenceType::Unavailable)
-        .from(state.jid.with_resource(nick).ok()?)
-        .child(&user_element(Some(&item), codes));
-    Some(Notification::directed(presence, to))
+    Stanza::presence(PresenceType::Unavailable)
+        .from(occupant)
+        .child(&user_element(Some(&item), codes))
 }
 
 /// Restricts a notification's explicit recipients to the given set. Returns `None` if none remain.

@@ -23,6 +23,7 @@ use tokio::{
 
 use crate::{
     backpressure::Backpressure,
+    dropped_sessions::{DroppedSessions, has_joined},
     durable_occupancy::{ADOPTION_TIMEOUT, is_remote},
     message_log::RequestId,
     ownership::RoomClaimOutcome,
@@ -69,6 +70,7 @@ pub(crate) struct Relay {
     next_lookup: Option<(Instant, WorkGuard)>,
     backpressure: Backpressure,
     slow_readers: SlowReaders,
+    dropped_sessions: DroppedSessions,
     arrivals: ArrivalBuffers,
     /// Held during shutdown until all remote occupants have been handed over.
     handover_guard: Option<watch::Receiver<()>>,
@@ -109,6 +111,7 @@ impl Relay {
             next_lookup: None,
             backpressure: Backpressure::new(Instant::now()),
             slow_readers: SlowReaders::default(),
+            dropped_sessions: DroppedSessions::default(),
             arrivals: ArrivalBuffers::default(),
             handover_guard: None,
             suspect_sessions: BTreeSet::new(),
@@ -123,8 +126,13 @@ impl Relay {
             if Instant::now() >= self.next_check {
                 Box::pin(self.remove_abandoned()).await;
             }
+            for removal in self.dropped_sessions.take_overdue(&self.cx) {
+                Box::pin(self.cx.send(removal)).await;
+            }
             let lookup_at = self.next_lookup.as_ref().map(|(at, _)| *at);
-            let wake_at = lookup_at.unwrap_or_else(|| Instant::now() + IDLE_TIMEOUT);
+            let wake_at = lookup_at
+                .or_else(|| self.dropped_sessions.next_deadline())
+                .unwrap_or_else(|| Instant::now() + IDLE_TIMEOUT);
             match timeout_at(wake_at, self.events.recv()).await {
                 Ok(Some(queued)) => {
                     let work = queued.work;
@@ -151,16 +159,9 @@ impl Relay {
     async fn remove_abandoned(&mut self) {
         self.next_check = Instant::now() + ADOPTION_TIMEOUT;
         let is_joined = |session: &SessionRecord| {
-            let clients = self.cx.local_sessions(&session.jid);
-            let Some(client) = clients.iter().find(|client| client.jid == session.jid) else {
-                return false;
-            };
-            // The room may have assigned a different nickname than the client requested.
-            (self.room.with_resource(&session.nick)).is_ok_and(|occupant| client.has_directed(&occupant))
-                || client
-                    .directed_recipients()
-                    .iter()
-                    .any(|to| to.bare_str() == self.room.as_str())
+            self.room
+                .with_resource(&session.nick)
+                .is_ok_and(|occupant| has_joined(&self.cx, &session.jid, &occupant))
         };
 
         let sessions = self.record.sessions.values();
@@ -187,7 +188,10 @@ impl Relay {
 
     fn is_unused(&self) -> bool {
         let is_local_owner = matches!(self.owner, Owner::Local(_));
-        !is_local_owner && self.record.sessions.is_empty() && self.unacked.is_empty()
+        !is_local_owner
+            && self.record.sessions.is_empty()
+            && self.unacked.is_empty()
+            && self.dropped_sessions.is_empty()
     }
 
     async fn handle(&mut self, event: RelayEvent) {
@@ -268,6 +272,9 @@ impl Relay {
         let has_ended = |sender: &Jid| !is_remote(&self.cx, sender) && !is_present(&self.cx, sender);
         let is_session_end =
             stanza.kind == Kind::Presence(PresenceType::Unavailable) && stanza.from.as_ref().is_some_and(has_ended);
+        if is_session_end && let Some(session) = &stanza.from {
+            self.dropped_sessions.forget(session);
+        }
         let mut request = Request {
             request_id: RequestId {
                 process_id: self.shared.process_id,
@@ -509,6 +516,8 @@ impl Relay {
 
     /// Applies an update from the owner, delivers its stanzas, and releases the requests that it acks.
     async fn deliver(&mut self, mut update: Update) {
+        self.dropped_sessions
+            .observe(&self.cx, &self.room, &self.record, &update);
         if update.resets_record {
             self.record = Record {
                 last_message: self.record.last_message,

@@ -6,6 +6,8 @@
 //!
 //! The room adopts one of the sessions. The others are *rivals*, which believe that they are in the room but have not
 //! been caught up. The router then ends all sessions but one, in any order.
+//!
+//! Only the current owner knows the rivals, so their relays keep a [timeout](crate::dropped_sessions) as a fallback.
 
 use protocol::Jid;
 
