@@ -11,4 +11,5 @@ mod members;
 mod moves;
 mod order;
 mod private_messages;
+mod rejoin;
 mod support;

@@ -1,0 +1,86 @@
+//! An expelled node rejoins with an occupant whose place in the room has changed in the meantime.
+
+use std::time::Duration;
+
+use router::Service;
+use testkit::test_router::Client;
+use tokio::time::{self, sleep};
+
+use crate::cluster::support::{Coven, delivered, join_on_node, message};
+
+#[tokio::test]
+async fn adopted_session_keeps_its_place_when_its_rival_ends() {
+    let Coven {
+        cluster,
+        mut bob,
+        carol: rival,
+        ..
+    } = Coven::open().await;
+    cluster.expel(3).await;
+    cluster.settle().await;
+    let mut adopted = join_on_node(&cluster, 2, "carol").await;
+    cluster.join_router(4, &cluster.harness(3).router).await;
+    cluster.settle().await;
+
+    rival.leaves().await;
+    cluster.settle().await;
+    assert_eq!(count_removals(&mut adopted), 0);
+
+    bob.sends(&message("hi")).await;
+    cluster.settle().await;
+    adopted.receives(&delivered("bob", "carol", "hi"));
+}
+
+#[tokio::test]
+async fn surviving_rival_is_told_to_rejoin_exactly_once() {
+    for owner_changes in [false, true] {
+        let Coven {
+            cluster,
+            rooms,
+            carol: mut rival,
+            ..
+        } = Coven::open().await;
+        cluster.expel(3).await;
+        cluster.settle().await;
+        let adopted = join_on_node(&cluster, 2, "carol").await;
+
+        // The conflict stays unresolved for as long as the rival cannot be published.
+        cluster.fail_session_publications(4, u32::MAX);
+        let router = &cluster.harness(3).router;
+        let conflict = Box::pin(async {
+            let cx = router.context();
+            while cx.node() != 4 || !cx.is_active() {
+                sleep(Duration::from_millis(10)).await;
+            }
+            rooms[2].nodes_changed(&cx).await;
+            cluster.settle().await;
+            if owner_changes {
+                rooms[0].stop(&cluster.harness(1).router.context());
+                cluster.settle().await;
+            }
+            adopted.leaves().await;
+            cluster.settle().await;
+            cluster.fail_session_publications(4, 0);
+        });
+        tokio::join!(cluster.join_router(4, router), conflict);
+        cluster.settle().await;
+        if !owner_changes {
+            assert_eq!(count_removals(&mut rival), 1);
+        }
+
+        time::pause();
+        time::advance(Duration::from_secs(11)).await;
+        time::resume();
+        sleep(Duration::from_millis(10)).await;
+        cluster.settle().await;
+        assert_eq!(count_removals(&mut rival), usize::from(owner_changes));
+    }
+}
+
+/// Drains a client's stanzas and counts the notices of its own removal with status 333.
+fn count_removals(client: &mut Client) -> usize {
+    std::iter::from_fn(|| client.next_stanza())
+        .map(|stanza| stanza.to_xml())
+        .filter(|xml| xml.contains("code='110'") && xml.contains("code='333'"))
+        .count()
+}
