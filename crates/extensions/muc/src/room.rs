@@ -13,6 +13,7 @@
 
 mod blocked;
 mod changes;
+mod demotions;
 mod duplicates;
 mod durable_occupants;
 mod gaps;
@@ -57,6 +58,7 @@ use crate::{
     visit_log::VisitTracker,
     wire::{Delivery, Payload},
 };
+use demotions::Demotions;
 use durable_occupants::MissedDeliveries;
 use pending::PendingMessages;
 use takeover::Takeover;
@@ -138,6 +140,7 @@ pub(crate) struct Room {
     renumbered_sessions: Vec<Jid>,
     /// Node and nickname of each [rival](rivals) for an occupant's full JID.
     rival_sessions: BTreeMap<Jid, BTreeMap<u64, String>>,
+    demotions: Demotions,
     /// Stanzas that failed nodes never delivered.
     missed_deliveries: MissedDeliveries,
     /// Messages queued for members who are not in the room.
@@ -198,6 +201,7 @@ impl Room {
             initial_node: cx.node(),
             renumbered_sessions: Vec::new(),
             rival_sessions: BTreeMap::new(),
+            demotions: Demotions::default(),
             missed_deliveries: MissedDeliveries::default(),
             absent_queue: AbsentMemberQueue::default(),
             has_stale_groups: false,

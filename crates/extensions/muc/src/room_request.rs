@@ -96,6 +96,8 @@ pub(crate) struct Output {
     /// Bare JIDs whose affiliation an administrator has set. These are written even if they look unchanged, because a
     /// failover may just have lost the stored row.
     pub(crate) assigned_affiliations: Vec<Jid>,
+    /// Sessions that a moderator has kicked or demoted.
+    pub(crate) demoted_sessions: Vec<Jid>,
     /// Stanzas to send, in order.
     pub(crate) notifications: Vec<Notification>,
     /// Message to store before any notification is sent.

@@ -27,6 +27,9 @@ pub(super) fn change(
         ));
     }
 
+    if role < target.role {
+        request.output.demoted_sessions.extend(target.jids());
+    }
     let cause = Cause {
         reason: reason.map(str::to_owned),
         actor: request.sender_nick(),

@@ -57,6 +57,7 @@ impl Room {
         if let Some(message) = &output.message {
             self.last_message = message.id;
         }
+        self.demotions.record(&output.demoted_sessions, sequence);
         let before = std::mem::replace(&mut self.state, after);
         if output.destruction.is_some() {
             self.room_id = None;

@@ -213,7 +213,9 @@ impl Room {
                     continue;
                 }
                 if !session.is_detached {
-                    add_session(&mut self.state, node, session, &self.shared.hmac_key);
+                    if !self.demotions.is_outdated(session) {
+                        add_session(&mut self.state, node, session, &self.shared.hmac_key);
+                    }
                     // Only this node's record describes a renumbered session.
                     if !self.renumbered_sessions.contains(&session.jid)
                         && self.durable_occupants.mark_adopted(&session.jid)
