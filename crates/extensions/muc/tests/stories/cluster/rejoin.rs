@@ -6,7 +6,7 @@ use router::Service;
 use testkit::test_router::Client;
 use tokio::time::{self, sleep};
 
-use crate::cluster::support::{Coven, delivered, join_on_node, message};
+use crate::cluster::support::{Coven, ROOM, delivered, join_on_node, message};
 
 #[tokio::test]
 async fn adopted_session_keeps_its_place_when_its_rival_ends() {
@@ -74,6 +74,42 @@ async fn surviving_rival_is_told_to_rejoin_exactly_once() {
         sleep(Duration::from_millis(10)).await;
         cluster.settle().await;
         assert_eq!(count_removals(&mut rival), usize::from(owner_changes));
+    }
+}
+
+#[tokio::test]
+async fn occupant_is_not_restored_after_missed_kick_demotion_or_ban() {
+    for item in [
+        "nick='carol' role='none'",
+        "nick='carol' role='visitor'",
+        "jid='carol@localhost' affiliation='outcast'",
+    ] {
+        let Coven {
+            cluster,
+            mut alice,
+            mut bob,
+            mut carol,
+            ..
+        } = Coven::open().await;
+        cluster.cut(1, 3);
+        alice
+            .sends(&format!(
+                "<iq type='set' id='a' to='{ROOM}'><query xmlns='http://jabber.org/protocol/muc#admin'>\
+                 <item {item}/></query></iq>"
+            ))
+            .await;
+        cluster.settle().await;
+        cluster.expel(3).await;
+        cluster.settle().await;
+        bob.skips();
+
+        cluster.join_router(4, &cluster.harness(3).router).await;
+        cluster.settle().await;
+        assert_eq!(count_removals(&mut carol), 1, "{item}");
+
+        carol.sends(&message("hi")).await;
+        cluster.settle().await;
+        bob.receives_nothing();
     }
 }
 
