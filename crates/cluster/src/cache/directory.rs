@@ -140,6 +140,7 @@ impl<V: Serialize + DeserializeOwned> DirectoryWriter<V> {
     }
 
     /// Changes the value of an entry in the background. Bursts are coalesced, and the latest value wins.
+    /// Retries until the change is committed or the membership ends.
     pub fn update(&self, entry: &DirectoryEntry<V>, runtime: &Handle) {
         let generation = entry.generation;
         let Some(first) = self
@@ -154,8 +155,12 @@ impl<V: Serialize + DeserializeOwned> DirectoryWriter<V> {
         runtime.spawn(async move {
             let mut next = Some(first);
             while let Some(put) = next {
-                if let Err(error) = membership.propose(put).await {
-                    tracing::debug!(target: "cluster", %error, "failed to replicate directory entry update");
+                // A late retry is harmless: it neither overwrites a newer value nor revives a removed entry.
+                while let Err(error) = membership.propose(put.clone()).await
+                    && !membership.has_ended()
+                {
+                    tracing::debug!(target: "cluster", %error, "failed to replicate directory entry update; retrying");
+                    tokio::time::sleep(RETRY_DELAY).await;
                 }
                 next = updates.next(generation);
             }
