@@ -279,6 +279,10 @@ async fn filter_authorized(cx: &Context, account: &Jid, viewers: &[Arc<Session>]
     // A guest or a deleted account has no stored blocklist.
     if let Some(account) = cx.find_account(account).await.ok()? {
         account.profile(cx.storage()).await.ok()?;
+        // A failed reload leaves the old profile, which may predate a block.
+        if !account.is_fresh() {
+            return None;
+        }
         authorized.retain(|viewer| may_see(&account, &viewer.jid));
     }
     Some(authorized)
