@@ -32,10 +32,10 @@ use crate::{
     relay_registry::{ClientStanza, EventReceiver, RelayEvent},
     room::{Room, RoomEvent, RoomHandle},
     service::Shared,
-    session_transfer::{ARRIVAL_TIMEOUT, ArrivalBuffers, departure},
+    session_transfer::{ARRIVAL_TIMEOUT, ArrivalBuffers, confirm_delivery, departure},
     slow_readers::{self, SlowReaders},
     trust_level::is_limited_by_domain,
-    wire::{Delivery, Payload, Report, Request, SessionRecord, Update},
+    wire::{Delivery, Payload, Report, Request, SessionMove, SessionRecord, Update},
 };
 
 /// Idle time after which an unused relay exits.
@@ -325,14 +325,17 @@ impl Relay {
             // Stale: the relay has already switched to another owner, possibly this node.
             (Payload::NotOwner, _) => {}
             (Payload::Claimed { is_retry }, Some(node)) => self.on_claimed(node, is_retry),
-            (Payload::Moved { session }, _) => self.begin_arrival(session),
-            (Payload::MovedAway { session, to }, _) => self.confirm_delivery(session, to),
-            (Payload::Delivered(session), _) => {
-                let next_node = self.arrivals.next_node(&session);
-                let stanzas = self.arrivals.complete(&session);
-                self.send_all(&session, stanzas).await;
-                if let Some(next_node) = next_node {
-                    self.confirm_delivery(session, next_node);
+            (Payload::Moved(moved), _) => self.begin_arrival(moved),
+            (Payload::MovedAway(moved), _) => {
+                if !self.arrivals.defer_confirmation(&moved) {
+                    confirm_delivery(&self.cx, &self.shared, &self.room, moved);
+                }
+            }
+            (Payload::Delivered(moved), _) => {
+                let (stanzas, next_move) = self.arrivals.complete(&moved);
+                self.send_all(&moved.session, stanzas).await;
+                if let Some(next_move) = next_move {
+                    confirm_delivery(&self.cx, &self.shared, &self.room, next_move);
                 }
             }
             (payload, Some(node)) => {
@@ -685,10 +688,11 @@ impl Relay {
     }
 
     /// Starts buffering stanzas for a session that has moved here, until its previous node finishes delivering.
-    fn begin_arrival(&mut self, session: Jid) {
-        if !self.arrivals.begin(&session) {
+    fn begin_arrival(&mut self, moved: SessionMove) {
+        if !self.arrivals.begin(&moved) {
             return;
         }
+        let session = moved.session;
         let cx = self.cx.clone();
         let shared = Arc::clone(&self.shared);
         let room = self.room.clone();
@@ -724,14 +728,6 @@ impl Relay {
             self.request_removal(session.clone()).await;
         }
         self.send_all(&session, stanzas).await;
-    }
-
-    /// Tells a session's new node that this one has delivered everything, as soon as that is true.
-    fn confirm_delivery(&mut self, session: Jid, node: u64) {
-        if !self.arrivals.defer_confirmation(&session, node) {
-            self.shared
-                .send(&self.cx, node, &self.room, Payload::Delivered(session));
-        }
     }
 }
 

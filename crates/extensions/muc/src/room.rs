@@ -334,8 +334,9 @@ impl Room {
                 Payload::Claimed { .. }
                 | Payload::Update(_)
                 | Payload::NotOwner
-                | Payload::Moved { .. }
-                | Payload::MovedAway { .. }
+                | Payload::Moved(_)
+                | Payload::MovedAway(_)
+                | Payload::Forwarded(_)
                 | Payload::Delivered(_) => {}
             },
             RoomEvent::NodesChanged => self.on_nodes_changed().await,

@@ -42,7 +42,7 @@ use crate::{
     rate_limits::RateLimiters,
     relay_registry::{RelayEvent, Relays},
     room::RoomResync,
-    session_transfer::{expected_nick, is_arrival},
+    session_transfer::{confirm_when_queued, expected_nick, is_arrival},
     settings::LiveSettings,
     trust_level::is_limited_by_domain,
     unloaded,
@@ -408,13 +408,14 @@ impl Shared {
     fn receive_packet(self: &Arc<Self>, cx: &Context, node: u64, Packet { room, payload }: Packet) {
         let response = match &payload {
             // These may concern a session that has just moved, so start a relay if necessary.
-            Payload::Update(_) | Payload::Moved { .. } | Payload::MovedAway { .. } | Payload::Delivered(_) => {
+            Payload::Update(_) | Payload::Moved(_) | Payload::MovedAway(_) | Payload::Delivered(_) => {
                 let event = RelayEvent::Packet {
                     node: Some(node),
                     payload,
                 };
                 return self.relays.send(cx, self, &room, event);
             }
+            Payload::Forwarded(moved) => return confirm_when_queued(cx, self, &room, moved.clone()),
             Payload::Claimed { .. } => Some(Payload::Report(Report {
                 is_last_part: true,
                 ..Report::default()

@@ -11,20 +11,31 @@
 //!
 //! A session can leave and return before the first confirmation arrives. Each stay then has its own buffer, because the
 //! stanzas in between are on another node.
+//!
+//! A busy room may handle an arrival when the session is already on a third node. Both relays then forward stanzas over
+//! different links, so the confirmation follows the older stanzas through that third node.
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
+    sync::Arc,
     time::Duration,
 };
 
 use protocol::{Element, Jid, Kind, PresenceType, Stanza};
 use router::{Context, JoinState, Session};
-use tokio::time::Instant;
+use storage::LogId;
+use tokio::time::{Instant, sleep, timeout};
 
-use crate::Rooms;
+use crate::{
+    Rooms,
+    service::Shared,
+    wire::{Payload, SessionMove},
+};
 
 /// Time to wait for the previous node to finish delivering.
 pub(crate) const ARRIVAL_TIMEOUT: Duration = Duration::from_secs(5);
+/// Interval between checks of whether the router has finished transferring a session.
+const TRANSFER_POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// Maximum number of stanzas buffered per session. An overflow has the same effect as a timeout.
 const MAX_STANZAS: usize = 1000;
 /// Maximum size of the stanzas buffered per session.
@@ -102,39 +113,84 @@ pub(crate) fn is_departure(stanza: &Stanza) -> bool {
     is_arrival(stanza) && stanza.has(DEPARTURE_MARKER, NS)
 }
 
+/// Tells a session's next relay that this one has delivered everything, by the same route as those stanzas.
+pub(crate) fn confirm_delivery(cx: &Context, shared: &Arc<Shared>, room: &Jid, moved: SessionMove) {
+    match cx.session_node(&moved.session) {
+        Some(node) if node != moved.to && node != cx.node() => {
+            // If this fails, the session may have a gap, and the next relay times out.
+            shared.send(cx, node, room, Payload::Forwarded(moved));
+        }
+        _ => confirm_when_queued(cx, shared, room, moved),
+    }
+}
+
+/// Confirms a move once nothing can overtake the stanzas that this node has accepted for the session. While the router
+/// is still transferring the session here, stanzas that are routed through its old node would.
+pub(crate) fn confirm_when_queued(cx: &Context, shared: &Arc<Shared>, room: &Jid, moved: SessionMove) {
+    let sessions = cx.local_sessions(&moved.session);
+    let arriving = sessions
+        .iter()
+        .find(|session| session.jid == moved.session && session.inbox.is_receiving_transfer());
+    let Some(session) = arriving.cloned() else {
+        shared.send(cx, moved.to, room, Payload::Delivered(moved));
+        return;
+    };
+
+    let cx = cx.clone();
+    let shared = Arc::clone(shared);
+    let room = room.clone();
+    tokio::spawn(async move {
+        let transferred = async {
+            while session.inbox.is_receiving_transfer() && !session.has_ended() {
+                sleep(TRANSFER_POLL_INTERVAL).await;
+            }
+        };
+        if timeout(ARRIVAL_TIMEOUT, transferred).await.is_ok() {
+            shared.send(&cx, moved.to, &room, Payload::Delivered(moved));
+        }
+    });
+}
+
 /// A relay's buffers for sessions that have just moved to this node.
 #[derive(Default)]
 pub(crate) struct ArrivalBuffers {
     /// One buffer per unconfirmed move, oldest first. No queue is empty.
     buffers: BTreeMap<Jid, VecDeque<Buffer>>,
-    /// Sessions whose previous node finished delivering before this node learned of the move.
-    early_confirmations: BTreeSet<Jid>,
+    /// Moves that were confirmed before this node learned of them, or after it gave up on them.
+    early_confirmations: BTreeSet<LogId>,
 }
 
 /// Stanzas held back during one of a session's stays on this node, oldest first.
-#[derive(Default)]
 struct Buffer {
+    /// The move that began this stay.
+    move_id: LogId,
     stanzas: Vec<Stanza>,
     bytes: usize,
-    deadline: Option<Instant>,
-    /// The node that the session has since moved on to, which awaits this node's confirmation.
-    next_node: Option<u64>,
+    deadline: Instant,
+    /// The move that ended this stay, which awaits this node's confirmation.
+    next_move: Option<SessionMove>,
 }
 
 impl ArrivalBuffers {
-    /// Starts buffering stanzas for `session`. Returns `false` if its previous node has already finished delivering.
-    pub(crate) fn begin(&mut self, session: &Jid) -> bool {
-        if self.early_confirmations.remove(session) {
+    /// Starts buffering stanzas for a session. Returns `false` if its previous node has already finished delivering.
+    pub(crate) fn begin(&mut self, moved: &SessionMove) -> bool {
+        if self.early_confirmations.remove(&moved.id) {
             return false;
         }
 
-        let deadline = Some(Instant::now() + ARRIVAL_TIMEOUT);
-        let buffers = self.buffers.entry(session.clone()).or_default();
+        let deadline = Instant::now() + ARRIVAL_TIMEOUT;
+        let buffers = self.buffers.entry(moved.session.clone()).or_default();
         match buffers.back_mut() {
-            Some(buffer) if buffer.next_node.is_none() => buffer.deadline = deadline,
+            Some(buffer) if buffer.next_move.is_none() => {
+                buffer.move_id = moved.id;
+                buffer.deadline = deadline;
+            }
             _ => buffers.push_back(Buffer {
+                move_id: moved.id,
+                stanzas: Vec::new(),
+                bytes: 0,
                 deadline,
-                ..Buffer::default()
+                next_move: None,
             }),
         }
         true
@@ -150,22 +206,17 @@ impl ArrivalBuffers {
 
     /// Returns whether the session's oldest unconfirmed move has timed out.
     pub(crate) fn is_overdue(&self, session: &Jid) -> bool {
-        let deadline = self.buffers.get(session).and_then(|buffers| buffers.front()?.deadline);
-        deadline.is_some_and(|deadline| deadline <= Instant::now())
+        let oldest = self.buffers.get(session).and_then(VecDeque::front);
+        oldest.is_some_and(|buffer| buffer.deadline <= Instant::now())
     }
 
-    /// Records that a session has moved on to `node`. Returns `false` if this node is not buffering for it.
-    pub(crate) fn defer_confirmation(&mut self, session: &Jid, node: u64) -> bool {
-        let Some(buffer) = self.buffers.get_mut(session).and_then(VecDeque::back_mut) else {
+    /// Records that a session has moved on. Returns `false` if this node is not buffering for it.
+    pub(crate) fn defer_confirmation(&mut self, moved: &SessionMove) -> bool {
+        let Some(buffer) = self.buffers.get_mut(&moved.session).and_then(VecDeque::back_mut) else {
             return false;
         };
-        buffer.next_node = Some(node);
+        buffer.next_move = Some(moved.clone());
         true
-    }
-
-    /// Returns the node whose confirmation was deferred first.
-    pub(crate) fn next_node(&self, session: &Jid) -> Option<u64> {
-        self.buffers.get(session)?.front()?.next_node
     }
 
     /// Buffers `stanza`. Returns `false` if the session has no buffer, or its buffer is full.
@@ -185,18 +236,23 @@ impl ArrivalBuffers {
         true
     }
 
-    /// Confirms the session's oldest move, and returns the stanzas that were waiting for it.
-    pub(crate) fn complete(&mut self, session: &Jid) -> Vec<Stanza> {
-        if !self.buffers.contains_key(session) && self.early_confirmations.len() < MAX_EARLY_CONFIRMATIONS {
-            self.early_confirmations.insert(session.clone());
-        }
-        if let Some(buffers) = self.buffers.get_mut(session)
-            && buffers.len() > 1
+    /// Confirms a move. Returns the stanzas that were waiting for it, and the move to confirm after delivering them.
+    pub(crate) fn complete(&mut self, moved: &SessionMove) -> (Vec<Stanza>, Option<SessionMove>) {
+        if let Some(buffers) = self.buffers.get_mut(&moved.session)
+            && buffers.front().is_some_and(|oldest| oldest.move_id == moved.id)
             && let Some(oldest) = buffers.pop_front()
         {
-            return oldest.stanzas;
+            if buffers.is_empty() {
+                self.buffers.remove(&moved.session);
+            }
+            return (oldest.stanzas, oldest.next_move);
         }
-        self.end(session)
+
+        if self.early_confirmations.len() >= MAX_EARLY_CONFIRMATIONS {
+            self.early_confirmations.pop_first();
+        }
+        self.early_confirmations.insert(moved.id);
+        (Vec::new(), None)
     }
 
     /// Stops buffering for `session` and returns the buffered stanzas.
@@ -213,22 +269,48 @@ mod tests {
 
     use super::*;
 
+    fn moved(session: &Jid, id: i64) -> SessionMove {
+        SessionMove {
+            id: LogId::from_raw(id),
+            session: session.clone(),
+            to: 1,
+        }
+    }
+
     #[test]
     fn stanzas_are_buffered_until_previous_node_finishes() {
         let carol: Jid = "carol@localhost/a".parse().unwrap();
         let dave: Jid = "dave@localhost/a".parse().unwrap();
         let stanza = Stanza::message(MessageType::Groupchat);
         let mut arrivals = ArrivalBuffers::default();
-        assert!(arrivals.begin(&carol));
+        assert!(arrivals.begin(&moved(&carol, 1)));
         assert!(arrivals.try_buffer(&carol, &stanza) && !arrivals.try_buffer(&dave, &stanza));
-        assert_eq!(arrivals.complete(&carol).len(), 1);
+        assert_eq!(arrivals.complete(&moved(&carol, 1)).0.len(), 1);
         assert!(!arrivals.try_buffer(&carol, &stanza));
 
         // The move and the confirmation come from different nodes and may arrive in either order.
-        assert!(arrivals.complete(&dave).is_empty());
-        assert!(!arrivals.begin(&dave), "nothing is in flight");
-        assert!(arrivals.begin(&dave), "a confirmation applies to only one move");
+        assert!(arrivals.complete(&moved(&dave, 2)).0.is_empty());
+        assert!(!arrivals.begin(&moved(&dave, 2)), "nothing is in flight");
+        assert!(
+            arrivals.begin(&moved(&dave, 3)),
+            "a confirmation applies to only one move"
+        );
         assert!(arrivals.end(&dave).is_empty());
+    }
+
+    #[test]
+    fn late_confirmation_does_not_apply_to_the_next_move() {
+        let carol: Jid = "carol@localhost/a".parse().unwrap();
+        let mut arrivals = ArrivalBuffers::default();
+        for id in 1..3 {
+            assert!(arrivals.begin(&moved(&carol, id)));
+            arrivals.end(&carol);
+        }
+
+        arrivals.complete(&moved(&carol, 1));
+        assert!(arrivals.begin(&moved(&carol, 3)));
+        arrivals.complete(&moved(&carol, 2));
+        assert!(arrivals.contains(&carol));
     }
 
     #[test]
@@ -236,15 +318,16 @@ mod tests {
         let carol: Jid = "carol@localhost/a".parse().unwrap();
         let stanza = Stanza::message(MessageType::Groupchat);
         let mut arrivals = ArrivalBuffers::default();
-        for node in 2..5 {
-            assert!(arrivals.begin(&carol));
+        for id in [1, 3, 5] {
+            assert!(arrivals.begin(&moved(&carol, id)));
             assert!(arrivals.try_buffer(&carol, &stanza));
-            assert!(arrivals.defer_confirmation(&carol, node));
+            assert!(arrivals.defer_confirmation(&moved(&carol, id + 1)));
         }
 
-        for node in 2..5 {
-            assert_eq!(arrivals.next_node(&carol), Some(node));
-            assert_eq!(arrivals.complete(&carol).len(), 1);
+        for id in [1, 3, 5] {
+            let (stanzas, next_move) = arrivals.complete(&moved(&carol, id));
+            assert_eq!(stanzas.len(), 1);
+            assert_eq!(next_move, Some(moved(&carol, id + 1)));
         }
         assert!(arrivals.is_empty());
     }
@@ -254,7 +337,7 @@ mod tests {
         let carol: Jid = "carol@localhost/a".parse().unwrap();
         let stanza = Stanza::message(MessageType::Groupchat);
         let mut arrivals = ArrivalBuffers::default();
-        assert!(arrivals.begin(&carol));
+        assert!(arrivals.begin(&moved(&carol, 1)));
         let results = std::iter::repeat_with(|| arrivals.try_buffer(&carol, &stanza)).take(MAX_STANZAS + 1);
         assert_eq!(results.filter(|is_buffered| *is_buffered).count(), MAX_STANZAS);
     }

@@ -10,7 +10,8 @@
 //! | [`Payload::NotOwner`] | any node | States that the sender does not, or no longer does, own the room. |
 //! | [`Payload::Moved`] | owner | Assigns a session to the receiving node. |
 //! | [`Payload::MovedAway`] | owner | Follows the last update for a session on its previous node. |
-//! | [`Payload::Delivered`] | the session's previous node | Confirms that all earlier stanzas were delivered. |
+//! | [`Payload::Forwarded`] | the session's previous node | Follows the stanzas for a session that has moved on to a third node. |
+//! | [`Payload::Delivered`] | the previous or the third node | Confirms that all earlier stanzas were delivered. |
 
 use protocol::{Jid, Stanza};
 use router::MAX_SERVICE_MESSAGE;
@@ -63,17 +64,21 @@ pub(crate) enum Payload {
     },
     Update(Update),
     NotOwner,
-    Moved {
-        #[serde(with = "jid")]
-        session: Jid,
-    },
-    MovedAway {
-        #[serde(with = "jid")]
-        session: Jid,
-        /// The session's new node.
-        to: u64,
-    },
-    Delivered(#[serde(with = "jid")] Jid),
+    Moved(SessionMove),
+    MovedAway(SessionMove),
+    Forwarded(SessionMove),
+    Delivered(SessionMove),
+}
+
+/// The reassignment of a session to another node's relay.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct SessionMove {
+    /// Distinguishes this move from the session's other moves.
+    pub(crate) id: LogId,
+    #[serde(with = "jid")]
+    pub(crate) session: Jid,
+    /// The session's new node.
+    pub(crate) to: u64,
 }
 
 /// A client's stanza, forwarded to the owner node.
@@ -309,16 +314,19 @@ mod tests {
             detached: vec![room.clone()],
             acked_up_to: Some(9),
         };
+        let moved = SessionMove {
+            id: LogId::from_raw(10),
+            session: room.clone(),
+            to: 7,
+        };
         for payload in [
             Payload::Update(update),
             Payload::Claimed { is_retry: true },
             Payload::NotOwner,
-            Payload::Moved { session: room.clone() },
-            Payload::MovedAway {
-                session: room.clone(),
-                to: 7,
-            },
-            Payload::Delivered(room.clone()),
+            Payload::Moved(moved.clone()),
+            Payload::MovedAway(moved.clone()),
+            Payload::Forwarded(moved.clone()),
+            Payload::Delivered(moved),
         ] {
             let message = Message::Room(Packet {
                 room: room.clone(),

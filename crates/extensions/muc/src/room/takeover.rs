@@ -31,7 +31,7 @@ use crate::{
     merge::{add_session, announce_new_occupants, catch_up_notifications},
     notification::{Notification, Recipients},
     record::{Record, keep_recent},
-    wire::{self, Delivery, Payload, Report},
+    wire::{self, Delivery, Payload, Report, SessionMove},
 };
 
 /// State of a takeover in progress.
@@ -377,10 +377,14 @@ impl Room {
         let Some(from) = self.state.occupants.session_node(session) else {
             return;
         };
+        let moved = SessionMove {
+            id: self.cx.storage().log().next_id(),
+            session: session.clone(),
+            to: node,
+        };
         let is_orderly = self.is_alive(from);
         if is_orderly {
-            let session = session.clone();
-            self.send(node, Payload::Moved { session });
+            self.send(node, Payload::Moved(moved.clone()));
         } else if !is_remote(&self.cx, session) && !self.durable_occupants.is_detached(session) {
             self.durable_occupants.detach(session, RECOVERY_TIMEOUT);
             if from == self.initial_node && node == self.cx.node() {
@@ -390,10 +394,9 @@ impl Room {
 
         let before = self.state.clone();
         Arc::make_mut(&mut self.state.occupants).set_node(session, node);
-        self.publish(&before, self.cx.storage().log().next_id(), Vec::new(), &[], &[]);
+        self.publish(&before, moved.id, Vec::new(), &[], &[]);
         if is_orderly {
-            let session = session.clone();
-            self.send(from, Payload::MovedAway { session, to: node });
+            self.send(from, Payload::MovedAway(moved));
         }
     }
 }

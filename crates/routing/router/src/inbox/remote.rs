@@ -115,7 +115,8 @@ impl Inbox {
     }
 
     /// Returns whether the session's old node has yet to forward everything.
-    pub(crate) fn is_receiving_transfer(&self) -> bool {
+    #[must_use]
+    pub fn is_receiving_transfer(&self) -> bool {
         self.state.lock().deferred_direct.is_some()
     }
 
