@@ -8,7 +8,7 @@
 //! owner rebuilds the room.
 
 use std::{
-    collections::{BTreeSet, VecDeque},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     sync::Arc,
     time::Duration,
 };
@@ -62,6 +62,10 @@ pub(crate) struct Relay {
     record: Record,
     /// Sessions in the record that were detached as of the last update.
     detached_sessions: BTreeSet<Jid>,
+    /// Ended sessions whose departure is unacked, with its request number. They get no [room traffic](is_room_traffic),
+    /// because the router would pass it to any new session with the same full JID, which would mistake it for its own
+    /// join or removal.
+    ended_sessions: BTreeMap<Jid, i64>,
     /// Requests that the owner has not acked yet, oldest first.
     unacked: VecDeque<UnackedRequest>,
     /// Node that has claimed the room while updates from the previous owner may still be in flight.
@@ -106,6 +110,7 @@ impl Relay {
             owner: Owner::Unknown,
             record: Record::default(),
             detached_sessions: BTreeSet::new(),
+            ended_sessions: BTreeMap::new(),
             unacked: VecDeque::new(),
             next_owner: None,
             next_lookup: None,
@@ -274,6 +279,8 @@ impl Relay {
             stanza.kind == Kind::Presence(PresenceType::Unavailable) && stanza.from.as_ref().is_some_and(has_ended);
         if is_session_end && let Some(session) = &stanza.from {
             self.dropped_sessions.forget(session);
+            self.ended_sessions.insert(session.clone(), number);
+            self.arrivals.discard(session, is_room_traffic);
         }
         let mut request = Request {
             request_id: RequestId {
@@ -528,7 +535,6 @@ impl Relay {
             };
         }
         self.drop_responses_to_ended_sessions(&mut update);
-        self.drop_stale_removals(&mut update);
         self.slow_readers.update(&update);
         self.record.apply(update.delta);
         let detached = BTreeSet::from_iter(update.detached);
@@ -544,8 +550,15 @@ impl Relay {
         }
 
         let is_acked = |pending: &UnackedRequest| Some(pending.request.request_id.number) <= update.acked_up_to;
-        while self.unacked.front().is_some_and(is_acked) {
-            if let Some(ack_guard) = self.unacked.pop_front().and_then(|pending| pending.ack_guard) {
+        while self.unacked.front().is_some_and(is_acked)
+            && let Some(acked) = self.unacked.pop_front()
+        {
+            if let Some(sender) = &acked.request.stanza.from
+                && self.ended_sessions.get(sender) == Some(&acked.request.request_id.number)
+            {
+                self.ended_sessions.remove(sender);
+            }
+            if let Some(ack_guard) = acked.ack_guard {
                 ack_guard.settle();
             }
         }
@@ -564,30 +577,6 @@ impl Relay {
                     .retain(|delivery| delivery.to != std::slice::from_ref(session));
             }
         }
-    }
-
-    /// Drops unavailable presence for ended sessions whose departure is still unacked. The router would forward it to a
-    /// new session with the same full JID on any node, possibly after that session has joined through a faster relay.
-    fn drop_stale_removals(&self, update: &mut Update) {
-        let is_removal = |delivery: &Delivery| {
-            delivery.stanza.kind == Kind::Presence(PresenceType::Unavailable) && !delivery.to.is_empty()
-        };
-        if !update.deliveries.iter().any(is_removal) {
-            return;
-        }
-
-        let departures = self.unacked.iter().filter(|pending| pending.request.is_session_end);
-        let ended: BTreeSet<&Jid> = departures
-            .filter_map(|pending| pending.request.stanza.from.as_ref())
-            .collect();
-        update.deliveries.retain_mut(|delivery| {
-            if !is_removal(delivery) {
-                return true;
-            }
-            delivery.to.retain(|recipient| !ended.contains(recipient));
-            // An empty list would address every occupant.
-            !delivery.to.is_empty()
-        });
     }
 
     /// Delivers stanzas that share the same recipients and initiator. Each client gets the whole batch in turn, so that
@@ -616,6 +605,9 @@ impl Relay {
                     if self.try_bounce(&stanza.clone().to(recipient.clone())) {
                         continue;
                     }
+                }
+                if self.ended_sessions.contains_key(&recipient) && is_room_traffic(stanza) {
+                    continue;
                 }
                 let is_withheld =
                     detached.contains(&recipient) && is_withheld_while_detached(&self.cx, &recipient, stanza);
@@ -729,6 +721,12 @@ impl Relay {
         }
         self.send_all(&session, stanzas).await;
     }
+}
+
+/// Returns whether `stanza` is only of use to the session that joined. Private messages and IQs must instead be
+/// delivered or bounced.
+fn is_room_traffic(stanza: &Stanza) -> bool {
+    matches!(stanza.kind, Kind::Presence(_) | Kind::Message(MessageType::Groupchat))
 }
 
 /// Returns whether a detached session must not receive `stanza` through this node.

@@ -255,6 +255,14 @@ impl ArrivalBuffers {
         (Vec::new(), None)
     }
 
+    /// Drops the session's buffered stanzas that match `is_obsolete`.
+    pub(crate) fn discard(&mut self, session: &Jid, is_obsolete: impl Fn(&Stanza) -> bool) {
+        for buffer in self.buffers.get_mut(session).into_iter().flatten() {
+            buffer.stanzas.retain(|stanza| !is_obsolete(stanza));
+            buffer.bytes = buffer.stanzas.iter().map(Stanza::size).sum();
+        }
+    }
+
     /// Stops buffering for `session` and returns the buffered stanzas.
     pub(crate) fn end(&mut self, session: &Jid) -> Vec<Stanza> {
         let buffers = self.buffers.remove(session).unwrap_or_default();
