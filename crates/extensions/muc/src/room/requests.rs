@@ -83,6 +83,7 @@ impl Room {
             self.move_session(&sender, node);
         }
         if is_join(stanza) {
+            self.check_for_joining_rival(&sender, node);
             self.durable_occupants.mark_adopted(&sender);
             self.forget_rejoining_rival(&sender, node);
         }

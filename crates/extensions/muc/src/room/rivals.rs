@@ -13,6 +13,7 @@ use protocol::Jid;
 
 use super::Room;
 use crate::{
+    durable_occupancy::is_remote,
     merge,
     notification::status,
     wire::{Delivery, SessionRecord, Update},
@@ -25,6 +26,21 @@ impl Room {
         if session.is_present && recorded_node.is_some_and(|recorded_node| recorded_node != node) {
             let rivals = self.rival_sessions.entry(session.jid.clone()).or_default();
             rivals.insert(node, session.nick.clone());
+        }
+    }
+
+    /// Records a session that joins through `node` as a rival if the room keeps serving its full JID through another
+    /// node. This node's session directory may be behind, so either session may be the one that is about to end.
+    pub(super) fn check_for_joining_rival(&mut self, session: &Jid, node: u64) {
+        if let Some(occupant) = self.state.occupants.by_session(session)
+            && self.state.occupants.session_node(session) != Some(node)
+            && !is_remote(&self.cx, session)
+            && !self.durable_occupants.is_detached(session)
+        {
+            self.rival_sessions
+                .retain(|contested, _| self.state.occupants.by_session(contested).is_some());
+            let rivals = self.rival_sessions.entry(session.clone()).or_default();
+            rivals.insert(node, occupant.nick.as_str().to_owned());
         }
     }
 
