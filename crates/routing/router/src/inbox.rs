@@ -318,6 +318,10 @@ impl Inbox {
     pub(crate) fn take_queued_and_held(&self) -> (VecDeque<InboxEntry>, VecDeque<InboxEntry>) {
         let mut state = self.state.lock();
         let queued = state.drain();
+        if state.deferred_direct.is_some() {
+            // The previous transfer is incomplete, and its stanzas precede those deferred from peers.
+            return (queued, std::mem::take(&mut state.held.queue).into_iter().collect());
+        }
         (queued, state.take_held())
     }
 

@@ -135,8 +135,8 @@ impl Replayer {
 
     /// Sends a session the first page of stored messages that are not in flight to another session.
     ///
-    /// If the session is disconnected or still consuming an earlier page, the replay is postponed until it requests
-    /// more. The caller must hold the account's delivery lock.
+    /// If the session is disconnected, still moving here or consuming an earlier page, the replay is postponed until it
+    /// requests more. The caller must hold the account's delivery lock.
     pub(crate) async fn replay(&self, router: &Arc<Router>, session: &Arc<Session>) {
         if !session.inbox.postpone_replay() {
             self.replay_page(router, session, None).await;

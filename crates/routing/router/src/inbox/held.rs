@@ -88,6 +88,12 @@ impl HeldMessages {
         matches!(self.remaining, RemainingMessages::After(_))
     }
 
+    /// Holds new messages until the session has requested a replay from the start of the log.
+    pub(super) fn require_replay(&mut self) {
+        self.remaining = RemainingMessages::After(None);
+        self.peer_wait_start = None;
+    }
+
     /// Marks the remaining rows as requested. Returns `false` if there are none, they were already requested, or the
     /// client is disconnected.
     pub(super) fn request_next_page(&mut self) -> bool {
@@ -143,17 +149,16 @@ impl Inbox {
     /// Returns whether the overflow is drained and the session must request the next page of stored messages.
     pub(crate) fn needs_next_page(&self) -> bool {
         let state = self.state.lock();
-        state.overflow.is_empty() && state.held.has_more_pages()
+        state.overflow.is_empty() && state.deferred_direct.is_none() && state.held.has_more_pages()
     }
 
-    /// Postpones a replay until the session requests it, if the session is disconnected or still consuming an earlier
-    /// page. Returns whether the replay was postponed.
+    /// Postpones a replay until the session requests it, if the session is disconnected, still moving to this node or
+    /// still consuming an earlier page. Returns whether the replay was postponed.
     pub(crate) fn postpone_replay(&self) -> bool {
         let mut state = self.state.lock();
-        let is_postponed = state.held.is_disconnected || state.held.has_more_pages();
+        let is_postponed = state.held.is_disconnected || state.deferred_direct.is_some() || state.held.has_more_pages();
         if is_postponed {
-            state.held.remaining = RemainingMessages::After(None);
-            state.held.peer_wait_start = None;
+            state.held.require_replay();
         }
         is_postponed
     }
@@ -226,10 +231,7 @@ impl Inbox {
             Some(row) if state.stanza_limit(self.capacity) == 0 => InboxEntry::Spilled(row),
             _ => InboxEntry::Stanza(delivery),
         };
-        match &mut state.deferred_direct {
-            Some(deferred_direct) => deferred_direct.push(entry),
-            None => state.append(entry, self.capacity),
-        }
+        state.append(entry, self.capacity);
         let waker = state.waker.take();
         drop(state);
         wake(waker);

@@ -6,6 +6,9 @@
 //!   deferred until those rows have been *replayed*, that is, read from the log and queued (see `peers::backlog`).
 //! - The session has just been *transferred* to this node because its client resumed the stream here. Stanzas that are
 //!   sent *directly* to this node are deferred until the old node has forwarded its queue (see `peers::transfer`).
+//!
+//! **Invariant:** no replay runs during a transfer, because it could not merge its rows with the stanzas that are still
+//! deferred or in transit.
 
 use storage::LogId;
 
@@ -102,6 +105,10 @@ impl Inbox {
         let mut state = self.state.lock();
         if state.is_closed {
             return Err(entry);
+        }
+        if is_held && state.deferred_direct.is_some() {
+            // The replay may have become due after the old node exported the session's state.
+            state.held.require_replay();
         }
         if is_held || !state.held.queue.is_empty() {
             state.append_in_order(entry, usize::MAX);

@@ -16,7 +16,8 @@
 //! more will follow ([`Frame::Flushed`](super::frame::Frame)). The old node forwards the unacknowledged stanzas, then
 //! the queued ones, then any late arrivals. Once all nodes have flushed, it sends
 //! [`Frame::TransferComplete`](super::frame::Frame). Until then, the new node defers the stanzas that it receives
-//! directly. If a replay was in progress, the new node finishes it before delivering newer messages.
+//! directly. If a replay was in progress or becomes due, the new node runs it after the transfer, before delivering
+//! newer messages.
 //!
 //! The old node waits for each flush notice until it arrives or its node is gone. The client receives `<resumed/>` only
 //! once the transfer is complete, so that any failure can still be reported as `<failed/>`.
