@@ -488,6 +488,44 @@ fn messages_forwarded_after_held_ones_do_not_overtake_them() {
 }
 
 #[test]
+fn replay_waits_for_transfer_and_merges_with_its_stanzas() {
+    let inbox = Inbox::for_transfer(8, RemainingMessages::Nothing);
+    inbox.push_remote(row(3)).unwrap();
+    inbox.defer_remote();
+    inbox.push_remote(row(4)).unwrap();
+    assert!(inbox.postpone_replay());
+    assert!(!inbox.needs_next_page());
+
+    inbox.push_transferred(InboxEntry::Stanza(row(1)), false).unwrap();
+    inbox.release_direct();
+    assert_eq!(drain(&inbox), (vec!["1".to_owned()], true));
+
+    inbox.push_replayed(row(2)).unwrap();
+    inbox.replayed_up_to(LogId::from_raw(4));
+    assert_eq!(drain(&inbox).0, ["2", "3", "4"]);
+}
+
+#[test]
+fn message_held_after_export_waits_for_replay_on_new_node() {
+    let inbox = Inbox::for_transfer(8, RemainingMessages::Nothing);
+    inbox.push_transferred(InboxEntry::Stanza(row(2)), true).unwrap();
+    inbox.release_direct();
+    assert_eq!(drain(&inbox), (vec![], true));
+}
+
+#[test]
+fn second_transfer_keeps_deferred_messages_behind_the_first() {
+    let inbox = Inbox::for_transfer(8, RemainingMessages::Nothing);
+    inbox.push_remote(row(1)).unwrap();
+    inbox.defer_remote();
+    inbox.push_remote(row(2)).unwrap();
+    assert!(inbox.take_queued_and_held().1.is_empty());
+
+    inbox.release_direct();
+    assert_eq!(ids(inbox.close_and_take()), ["1", "2"]);
+}
+
+#[test]
 fn deferred_messages_are_taken_separately_for_transfer() {
     let inbox = Inbox::new(4);
     inbox.defer_remote();
