@@ -173,6 +173,16 @@ impl Lease {
         })
     }
 
+    /// Returns `true` if this node has been able to read the row throughout `watch_time`, and has seen no renewal.
+    pub(super) fn has_watched_unchanged_row(&self, now: Micros) -> bool {
+        let watch = &self.row_watch;
+        let watch_time = self.settings.watch_time;
+        watch.has_read_without_gap_for(now, watch_time, self.settings.max_read_gap)
+            && watch
+                .observed_version
+                .is_some_and(|(_, since)| now - since >= watch_time)
+    }
+
     /// Returns the remaining wait if `row` is abandoned, but this server registered too recently to take over (rule 3).
     pub(crate) fn registration_wait(&self, row: &Row, now: Micros) -> Option<Micros> {
         let is_abandoned = row.is_expired
@@ -217,6 +227,9 @@ impl Lease {
     }
 
     fn takeover_reason(&self, row: &Row, now: Micros) -> Option<TakeoverReason> {
+        if now < self.member_state.takeover_deferred_until {
+            return None;
+        }
         if self.leadership.is_none() && self.may_take_over_immediately(row, now) {
             Some(TakeoverReason::AllDead)
         } else if self.is_active(now) {

@@ -29,6 +29,8 @@ pub(super) struct Leadership {
     pub(super) database_lease_until: Micros,
     /// Start time of the latest refused connection attempt to each server.
     pub(super) refused_at: BTreeMap<ServerId, Micros>,
+    /// Send time of the latest request to defer a takeover that each server has accepted.
+    pub(super) deferred_at: BTreeMap<ServerId, Micros>,
     pub(super) connectivity: Connectivity,
     member_grants: BTreeMap<NodeId, MemberGrants>,
     marked_dead: BTreeSet<NodeId>,
@@ -128,6 +130,7 @@ impl Lease {
             deadline: inherited.max(database_lease_until),
             database_lease_until,
             refused_at: BTreeMap::new(),
+            deferred_at: BTreeMap::new(),
             connectivity: Connectivity::default(),
             member_grants: BTreeMap::new(),
             marked_dead: BTreeSet::new(),
@@ -336,7 +339,7 @@ impl Lease {
     /// Returns the time until which the lease can be extended during a database outage.
     ///
     /// Another node might still reach the database and take over. The leader can rule that out only while every
-    /// registered server has recently either confirmed a grant or refused a connection.
+    /// registered server has recently confirmed a grant, deferred its takeover or refused a connection.
     fn outage_deadline(&self, leadership: &Leadership, now: Micros) -> Micros {
         if self.servers.len() > super::MAX_SERVERS || self.servers.is_empty() {
             return NEVER;
@@ -359,7 +362,7 @@ impl Lease {
     }
 
     /// Returns the latest time at which `server` was known to be in no position to take over, because it held a
-    /// confirmed grant or refused a connection.
+    /// confirmed grant, deferred its takeover or refused a connection.
     fn last_accounted_for_at(&self, leadership: &Leadership, server: ServerId, now: Micros) -> Micros {
         let proven = match leadership.refused_at.get(&server) {
             Some(_) if self.has_bug(Bug::TrustStaleProof) => now,
@@ -376,6 +379,7 @@ impl Lease {
                 grants.confirmed_issue_time
             }
         });
-        confirmed.fold(proven, Micros::max)
+        let deferred = leadership.deferred_at.get(&server).copied();
+        confirmed.chain(deferred).fold(proven, Micros::max)
     }
 }

@@ -201,7 +201,12 @@ impl Lease {
         match message {
             Message::Request(request) => self.on_lease_request(from, &request, now),
             Message::Grant(grant) => self.on_grant(from, &grant, now),
-            Message::Ping { at } => self.on_ping(from, at, now),
+            Message::Ping { at } => {
+                self.on_ping(from, at, now);
+                self.request_deferral(from, now);
+            }
+            Message::DeferTakeover { at } => self.on_defer_takeover(from, at, now),
+            Message::TakeoverDeferred { server, requested_at } => self.on_takeover_deferred(server, requested_at),
             Message::Pong { leader, .. } => self.on_pong(leader, now),
             Message::Join { server } => self.on_join(from, server, now),
             Message::Idle { server, pinged_at } => {

@@ -46,6 +46,8 @@ pub(super) struct MemberState {
     idle_intervals: BTreeMap<ServerId, IdleInterval>,
     /// Time of this process's last takeover attempt.
     pub(super) takeover_tried_at: Micros,
+    /// Expiry of this process's promise not to take over (see `deferral`).
+    pub(super) takeover_deferred_until: Micros,
     last_request_number: u64,
     /// Number and send time of each outstanding request.
     requests: VecDeque<(u64, Micros)>,
@@ -70,6 +72,7 @@ impl MemberState {
             last_group_contact: now,
             idle_intervals: BTreeMap::new(),
             takeover_tried_at: NEVER,
+            takeover_deferred_until: NEVER,
             last_request_number: 0,
             requests: VecDeque::new(),
             grants: VecDeque::new(),
@@ -85,6 +88,7 @@ impl MemberState {
         let mut next = Self::new(self.last_grant_received);
         next.peer_active_at = self.peer_active_at;
         next.takeover_tried_at = self.takeover_tried_at;
+        next.takeover_deferred_until = self.takeover_deferred_until;
         next
     }
 

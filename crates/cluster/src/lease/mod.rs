@@ -14,6 +14,7 @@
 mod bugs;
 mod cluster_row;
 mod connectivity;
+mod deferral;
 mod leader;
 #[allow(clippy::module_inception, reason = "defines the `Lease` state machine")]
 mod lease;

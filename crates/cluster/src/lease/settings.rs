@@ -29,7 +29,7 @@ pub struct Settings {
     pub renew_interval: Micros,
     /// Time for which a node must see the row unchanged before taking over.
     pub watch_time: Micros,
-    /// Minimum time between a node's last grant (or its start) and a takeover.
+    /// Minimum time between a node's last grant (or its start, or its last deferral) and a takeover.
     pub grant_wait: Micros,
     /// Interval between lease requests.
     pub request_interval: Micros,

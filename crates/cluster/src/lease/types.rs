@@ -58,6 +58,18 @@ pub enum Message {
         /// delayed.
         pinged_at: Micros,
     },
+    /// Asks a node that is waiting to join not to take over, because the leader cannot admit it without the database.
+    DeferTakeover {
+        /// Send time, by the leader's clock.
+        at: Micros,
+    },
+    /// Promises that the sender, which belongs to no group, attempts no takeover for [`super::Settings::grant_wait`].
+    TakeoverDeferred {
+        /// The server that the sender runs on.
+        server: ServerId,
+        /// The request's timestamp, echoed back, so that a delayed reply cannot extend the promise.
+        requested_at: Micros,
+    },
 }
 
 /// A member's request for a grant.
