@@ -302,3 +302,61 @@ fn leader_that_revives_its_lease_expels_only_silent_members() {
     assert!(lease.is_active(now));
     assert_eq!(expelled, BTreeSet::from([NodeId(3)]));
 }
+
+#[test]
+fn joining_node_fences_group_during_outage_only_if_it_could_take_over() {
+    let row = Row {
+        group: Some(GROUP),
+        lease_seq: 1,
+        is_expired: true,
+        is_released: false,
+        members: [(NodeId(1), ServerId(1))].into(),
+    };
+    let end = 40 * SECOND;
+    let times = [0, 3 * SECOND, 20 * SECOND, end];
+    for (partition_at, readable_at) in times.into_iter().flat_map(|first| times.map(|second| (first, second))) {
+        let case = format!("partition at {partition_at}, row readable at {readable_at}");
+        let mut leader = Lease::new(NodeId(0), ServerId(1), 1 << 50, Settings::default(), 0)
+            .after_takeover(NodeId(1), GROUP, 0, 0)
+            .expect("the takeover is on time");
+        let mut joiner = Lease::new(NodeId(2), ServerId(2), 1 << 50, Settings::default(), 0);
+        leader.on_servers([ServerId(1), ServerId(2)]);
+        joiner.on_servers([ServerId(1), ServerId(2)]);
+
+        let mut has_taken_over = false;
+        for now in (0..end).step_by(50_000) {
+            let view = RaftView {
+                group: GROUP,
+                term: 1,
+                leader: Some(NodeId(1)),
+                members: row.members.clone(),
+                voters: [NodeId(1)].into(),
+                quorum_acked_at: now,
+                departed: DepartedNodes::default(),
+            };
+            leader.on_raft(view, now);
+            if now >= readable_at {
+                joiner.on_row(&row, now, now);
+            }
+            has_taken_over |= tick_and_send(&mut joiner, &mut leader, now < partition_at, now);
+            tick_and_send(&mut leader, &mut joiner, now < partition_at, now);
+            assert!(!(has_taken_over && leader.is_active(now)), "split-brain: {case}");
+        }
+        assert_eq!(has_taken_over, readable_at < end, "{case}");
+        assert_eq!(leader.is_active(end), partition_at.min(readable_at) == end, "{case}");
+    }
+}
+
+/// Advances `from` and delivers its messages. Returns whether it attempted a takeover.
+fn tick_and_send(from: &mut Lease, to: &mut Lease, is_connected: bool, now: Micros) -> bool {
+    from.tick(now);
+    let mut takes_over = false;
+    for effect in from.take_effects() {
+        match effect {
+            Effect::Send(_, message) if is_connected => to.on_message(from.me(), message, now),
+            Effect::TakeOver { .. } => takes_over = true,
+            _ => {}
+        }
+    }
+    takes_over
+}
