@@ -1,6 +1,6 @@
 //! Stream resumption on a different node. The session moves without any effect visible in the room.
 
-use crate::cluster::support::{Coven, delivered, join_on_node, lost, message};
+use crate::cluster::support::{Coven, delivered, full_jid, join_on_node, lost, message};
 
 #[tokio::test]
 async fn moved_client_misses_nothing_when_previous_node_fails() {
@@ -88,4 +88,27 @@ async fn moved_client_survives_failure_of_previous_owner_node() {
         client.receives(&delivered("bob", name, "hi"));
         client.receives_nothing();
     }
+}
+
+/// A new login is not a move, even if it reuses the full JID.
+#[tokio::test]
+async fn new_session_does_not_receive_room_traffic_of_its_predecessor() {
+    let Coven {
+        cluster,
+        mut bob,
+        carol,
+        ..
+    } = Coven::open().await;
+    // The room does not learn that the session has ended.
+    cluster.cut(3, 1);
+    carol.leaves().await;
+    cluster.settle().await;
+    let mut successor = cluster.harness(2).online(&full_jid("carol")).await;
+    cluster.settle().await;
+    successor.skips();
+
+    bob.sends(&message("hi")).await;
+    cluster.settle().await;
+    bob.receives(&delivered("bob", "bob", "hi"));
+    successor.receives_nothing();
 }
