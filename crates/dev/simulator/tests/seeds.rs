@@ -58,6 +58,10 @@ mod regressions {
         clock_set_back_before_takeover: "2031",
         room_started_before_clustering: "5288",
         shutdown_with_message_queued_on_peer: "5412",
+        occupant_moves_twice_while_room_is_stalled: "6086",
+        replay_during_transfer: "6124",
+        restart_just_before_outage: "6145",
+        rejoin_response_reaches_next_session: "6267",
     }
 }
 
