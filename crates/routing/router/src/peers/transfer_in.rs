@@ -270,6 +270,10 @@ impl SessionTransfers {
         }
         self.directory.remove(session);
         session.set_ended(router);
+        if session.inbox.remaining() != RemainingMessages::Nothing {
+            // The account's other sessions skipped their replays while this one had one pending.
+            self.replayer.spawn_replay(router, session.account.clone());
+        }
         router.reroute_queued(session, session.inbox.close_and_take(), 0).await;
     }
 
