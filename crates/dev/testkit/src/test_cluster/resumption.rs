@@ -4,7 +4,7 @@ use std::{collections::VecDeque, future::ready, sync::Arc};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use router::{BoxFuture, DetachResult, DetachedStream, Streams};
+use router::{BoxFuture, DetachResult, DetachedStream, Streams, TransferError};
 
 use super::ClusterHarness;
 use crate::test_router::Client;
@@ -33,6 +33,16 @@ impl ClusterHarness {
     /// # Panics
     /// If the session handover fails.
     pub async fn resume_unsettled(&self, client: &Client, from: u64, to: u64) -> Client {
+        self.try_resume(client, from, to)
+            .await
+            .expect("session handover failed")
+    }
+
+    /// Like [`Self::resume_unsettled`], but for a handover that may fail.
+    ///
+    /// # Errors
+    /// Fails if node `to` cannot take over the session.
+    pub async fn try_resume(&self, client: &Client, from: u64, to: u64) -> Result<Client, TransferError> {
         let session = client.session.clone();
         let stream = DetachedStream {
             session: session.clone(),
@@ -52,7 +62,7 @@ impl ClusterHarness {
                 .router
                 .transfers()
                 .take_over_session(&target.router, &account, session.client.clone(), Bytes::new());
-        let (session, _) = request.await.expect("session handover failed");
-        target.client_for_session(session)
+        let (session, _) = request.await?;
+        Ok(target.client_for_session(session))
     }
 }

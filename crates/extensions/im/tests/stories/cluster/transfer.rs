@@ -43,6 +43,32 @@ async fn session_can_return_before_old_node_has_handled_move() {
 }
 
 #[tokio::test]
+async fn failed_takeover_passes_its_postponed_replay_to_another_session() {
+    let (cluster, mut romeo, juliet) = with_remote_sequencer(3).await;
+    let mut desk = cluster.harness(1).client("juliet@localhost/desk").await;
+    romeo.sends(&numbered(1)).await;
+    cluster.settle().await;
+
+    cluster.delay_decisions(true);
+    let lose_old_node = async {
+        let directory = cluster.harness(1).router.directory();
+        while directory.find(&juliet.session.jid).is_none() {
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+        cluster.kill(2).await;
+        cluster.settle().await;
+        desk.sends("<presence/>").await;
+        cluster.settle().await;
+        cluster.delay_decisions(false);
+    };
+    let (resumed, ()) = tokio::join!(cluster.try_resume(&juliet, 2, 1), lose_old_node);
+    assert!(resumed.is_err());
+
+    cluster.settle().await;
+    assert_eq!(ids(&mut desk), ["1"]);
+}
+
+#[tokio::test]
 async fn late_move_notice_does_not_replace_newer_location() {
     let (cluster, _romeo, juliet) = romeo_and_juliet(3).await;
     let juliet = cluster.resume_unsettled(&juliet, 2, 3).await;
