@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use protocol::{Jid, Kind, PresenceType, Stanza, StanzaError, ns};
 
-use crate::{PipelinePoint, Router, RoutingState};
+use crate::{PipelinePoint, Router, RoutingState, Session};
 
 /// Routes presence to its recipient's sessions, or to the feature that handles its type.
 pub(crate) async fn route_inbound(router: &Arc<Router>, flow: &mut RoutingState<'_>) -> Result<(), StanzaError> {
@@ -24,6 +24,7 @@ pub(crate) async fn route_inbound(router: &Arc<Router>, flow: &mut RoutingState<
 /// §8.5.3.1, §8.5.3.2.2). The router never looks up an offline account.
 async fn deliver_to_sessions(router: &Arc<Router>, flow: &mut RoutingState<'_>, to: &Jid) -> Result<(), StanzaError> {
     if !flow.local_only {
+        let _guard = router.cluster_state().routing_guard(to.bare_str());
         // Each node runs the receiving filters for its own sessions.
         for node in nodes_for(router, to) {
             router
@@ -66,6 +67,24 @@ async fn deliver_to_sessions(router: &Arc<Router>, flow: &mut RoutingState<'_>, 
         if has_joined {
             router.device_hooks.room_joined(router, session);
         }
+    }
+    Ok(())
+}
+
+/// Queues presence from a peer for a session that has just moved away. The transfer forwards it in order with the
+/// session's other late stanzas.
+pub(crate) async fn deliver_to_moved(
+    router: &Arc<Router>,
+    session: &Session,
+    presence: Stanza,
+) -> Result<(), StanzaError> {
+    let mut flow = RoutingState::new(presence, None);
+    flow.local_only = true;
+    if router.run_recipient_stages(&mut flow, &session.account).await?
+        && router.run_stages(PipelinePoint::Presence, &mut flow).await?
+        && router.admission.admit(session, &flow.stanza).is_continue()
+    {
+        router.forwarder.send_to_session(session, flow.take_stanza());
     }
     Ok(())
 }

@@ -271,6 +271,16 @@ impl Inbound {
         }
         let cx = router.context();
         for to in to.iter().filter_map(|to| to.parse::<Jid>().ok()) {
+            // Unlike a contact's presence, room presence and join errors cannot be fetched again.
+            if !to.is_bare()
+                && (presence::is_from_room(&stanza) || stanza.kind.is_error())
+                && let Some(session) = self.transfers.outgoing.moved_session(&to, node)
+            {
+                // The sender's own node has already reported any error.
+                let _ = Box::pin(presence::deliver_to_moved(router, &session, stanza.clone().to(to))).await;
+                continue;
+            }
+
             for (moved, account_id) in cx.resync().moves.missed_by(node, to.bare_str()) {
                 cx.resync()
                     .gaps

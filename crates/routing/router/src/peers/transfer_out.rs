@@ -73,6 +73,17 @@ impl OutgoingTransfers {
         (transfer.session.jid == *full_jid).then(|| transfer.session.clone())
     }
 
+    /// Returns the session that has moved away, but to which `node` is still sending stanzas for this full JID.
+    pub(super) fn moved_session(&self, full_jid: &Jid, node: u64) -> Option<Arc<Session>> {
+        let outgoing_transfers = self.by_generation.lock();
+        outgoing_transfers
+            .values()
+            .filter(|transfer| transfer.session.jid == *full_jid)
+            .filter(|transfer| transfer.moved_to.is_some() && !transfer.flushed.contains(&node))
+            .min_by_key(|transfer| transfer.session.generation)
+            .map(|transfer| transfer.session.clone())
+    }
+
     /// Records that the replicated directory places the full JID of a local session on `node`.
     pub(super) fn on_published(&self, session: &Session, node: u64) {
         if let Some(transfer) = self.by_generation.lock().get_mut(&session.generation) {
