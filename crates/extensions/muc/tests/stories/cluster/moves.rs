@@ -1,6 +1,8 @@
 //! Stream resumption on a different node. The session moves without any effect visible in the room.
 
-use crate::cluster::support::{Coven, delivered, full_jid, join_on_node, lost, message};
+use protocol::Stanza;
+
+use crate::cluster::support::{Coven, ROOM, delivered, full_jid, join_on_node, lost, message};
 
 #[tokio::test]
 async fn moved_client_misses_nothing_when_previous_node_fails() {
@@ -88,6 +90,31 @@ async fn moved_client_survives_failure_of_previous_owner_node() {
         client.receives(&delivered("bob", name, "hi"));
         client.receives_nothing();
     }
+}
+
+#[tokio::test]
+async fn room_presence_in_flight_to_previous_node_follows_the_session() {
+    let Coven { cluster, carol, .. } = Coven::open().await;
+    let to = full_jid("carol");
+    let stanzas = [
+        lost("dave", "carol", ""),
+        format!("<message type='groupchat' from='{ROOM}/bob' to='{to}'><body>hi</body></message>"),
+        lost("bob", "carol", ""),
+    ];
+    cluster.cut(1, 3);
+    // A relay routes stanzas like this if their recipient is no longer on its node.
+    let cx = cluster.harness(1).router.context();
+    for xml in &stanzas {
+        cx.send(Stanza::parse(xml.as_bytes()).expect("valid stanza")).await;
+    }
+
+    let mut carol = cluster.resume(&carol, 3, 2).await;
+    cluster.heal(1, 3);
+    cluster.settle().await;
+    for xml in &stanzas {
+        carol.receives(xml);
+    }
+    carol.receives_nothing();
 }
 
 /// A new login is not a move, even if it reuses the full JID.
