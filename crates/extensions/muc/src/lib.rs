@@ -29,6 +29,7 @@ mod creation;
 mod directory;
 mod dropped_sessions;
 mod durable_occupancy;
+mod ended_sessions;
 mod fan_out;
 mod ghosts;
 mod handlers;

@@ -8,7 +8,7 @@
 //! owner rebuilds the room.
 
 use std::{
-    collections::{BTreeMap, BTreeSet, VecDeque},
+    collections::{BTreeSet, VecDeque},
     sync::Arc,
     time::Duration,
 };
@@ -25,6 +25,7 @@ use crate::{
     backpressure::Backpressure,
     dropped_sessions::{DroppedSessions, has_joined},
     durable_occupancy::{ADOPTION_TIMEOUT, is_remote},
+    ended_sessions::{DepartureGuard, EndedSessions, ended_sender, is_room_traffic},
     message_log::RequestId,
     ownership::RoomClaimOutcome,
     queues::Reservation,
@@ -62,10 +63,7 @@ pub(crate) struct Relay {
     record: Record,
     /// Sessions in the record that were detached as of the last update.
     detached_sessions: BTreeSet<Jid>,
-    /// Ended sessions whose departure is unacked, with its request number. They get no [room traffic](is_room_traffic),
-    /// because the router would pass it to any new session with the same full JID, which would mistake it for its own
-    /// join or removal.
-    ended_sessions: BTreeMap<Jid, i64>,
+    ended_sessions: EndedSessions,
     /// Requests that the owner has not acked yet, oldest first.
     unacked: VecDeque<UnackedRequest>,
     /// Node that has claimed the room while updates from the previous owner may still be in flight.
@@ -97,10 +95,17 @@ struct UnackedRequest {
     /// Delays the stream management ack to the client.
     ack_guard: Option<AckGuard>,
     _reservation: Reservation,
+    _departure_guard: Option<DepartureGuard>,
 }
 
 impl Relay {
-    pub(crate) fn new(cx: Context, shared: Arc<Shared>, room: Jid, events: EventReceiver<RelayEvent>) -> Self {
+    pub(crate) fn new(
+        cx: Context,
+        shared: Arc<Shared>,
+        room: Jid,
+        events: EventReceiver<RelayEvent>,
+        ended_sessions: EndedSessions,
+    ) -> Self {
         Self {
             reported_node: cx.node(),
             cx,
@@ -110,7 +115,7 @@ impl Relay {
             owner: Owner::Unknown,
             record: Record::default(),
             detached_sessions: BTreeSet::new(),
-            ended_sessions: BTreeMap::new(),
+            ended_sessions,
             unacked: VecDeque::new(),
             next_owner: None,
             next_lookup: None,
@@ -269,17 +274,18 @@ impl Relay {
             reservation,
             screened_recipients,
             identity,
+            departure_guard,
         } = incoming;
         self.check_node_id();
 
         let receipt = self.cx.storage().log().next_id();
         let number = receipt.raw();
-        let has_ended = |sender: &Jid| !is_remote(&self.cx, sender) && !is_present(&self.cx, sender);
-        let is_session_end =
-            stanza.kind == Kind::Presence(PresenceType::Unavailable) && stanza.from.as_ref().is_some_and(has_ended);
+        // A client that left the room may also have logged out while its departure was queued.
+        let departure_guard =
+            departure_guard.or_else(|| ended_sender(&self.cx, &stanza).map(|session| self.ended_sessions.add(session)));
+        let is_session_end = departure_guard.is_some();
         if is_session_end && let Some(session) = &stanza.from {
             self.dropped_sessions.forget(session);
-            self.ended_sessions.insert(session.clone(), number);
             self.arrivals.discard(session, is_room_traffic);
         }
         let mut request = Request {
@@ -301,6 +307,7 @@ impl Relay {
             request,
             ack_guard,
             _reservation: reservation,
+            _departure_guard: departure_guard,
         });
 
         match self.owner {
@@ -553,11 +560,6 @@ impl Relay {
         while self.unacked.front().is_some_and(is_acked)
             && let Some(acked) = self.unacked.pop_front()
         {
-            if let Some(sender) = &acked.request.stanza.from
-                && self.ended_sessions.get(sender) == Some(&acked.request.request_id.number)
-            {
-                self.ended_sessions.remove(sender);
-            }
             if let Some(ack_guard) = acked.ack_guard {
                 ack_guard.settle();
             }
@@ -606,7 +608,7 @@ impl Relay {
                         continue;
                     }
                 }
-                if self.ended_sessions.contains_key(&recipient) && is_room_traffic(stanza) {
+                if self.ended_sessions.withholds(&recipient, stanza) {
                     continue;
                 }
                 let is_withheld =
@@ -675,7 +677,9 @@ impl Relay {
 
     async fn send_all(&self, recipient: &Jid, stanzas: Vec<Stanza>) {
         for stanza in stanzas {
-            self.cx.send(stanza.to(recipient.clone())).await;
+            if !self.ended_sessions.withholds(recipient, &stanza) {
+                self.cx.send(stanza.to(recipient.clone())).await;
+            }
         }
     }
 
@@ -721,12 +725,6 @@ impl Relay {
         }
         self.send_all(&session, stanzas).await;
     }
-}
-
-/// Returns whether `stanza` is only of use to the session that joined. Private messages and IQs must instead be
-/// delivered or bounced.
-fn is_room_traffic(stanza: &Stanza) -> bool {
-    matches!(stanza.kind, Kind::Presence(_) | Kind::Message(MessageType::Groupchat))
 }
 
 /// Returns whether a detached session must not receive `stanza` through this node.

@@ -12,6 +12,7 @@ use storage::GroupAffiliations;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
 use crate::{
+    ended_sessions::{DepartureGuard, EndedSessions, ended_sender},
     queues::{QueueBudget, Reservation},
     relay::Relay,
     service::Shared,
@@ -72,6 +73,8 @@ pub(crate) struct ClientStanza {
     pub(crate) screened_recipients: Vec<Jid>,
     /// See [`RoutingState::identity`].
     pub(crate) identity: Option<MessageIdentity>,
+    /// Set if the stanza is the departure of an ended session.
+    pub(crate) departure_guard: Option<DepartureGuard>,
 }
 
 impl ClientStanza {
@@ -83,6 +86,7 @@ impl ClientStanza {
             reservation: Reservation::default(),
             screened_recipients: Vec::new(),
             identity: None,
+            departure_guard: None,
         }
     }
 }
@@ -94,6 +98,7 @@ pub(crate) struct Relays(Mutex<HashMap<Jid, Entry>>);
 struct Entry {
     events: EventSender<RelayEvent>,
     queue: QueueBudget,
+    ended_sessions: EndedSessions,
 }
 
 impl Relays {
@@ -113,14 +118,20 @@ impl Relays {
         flow: &mut RoutingState<'_>,
         reservation: Reservation,
     ) {
-        let stanza = ClientStanza {
+        let mut incoming = ClientStanza {
             ack_guard: flow.ack_guard(),
             stanza: flow.take_stanza(),
             reservation,
             screened_recipients: flow.screened_recipients().to_vec(),
             identity: flow.identity,
+            departure_guard: None,
         };
-        self.send(cx, shared, room, RelayEvent::Stanza(stanza));
+        let ended = ended_sender(cx, &incoming.stanza);
+
+        let mut relays = self.0.lock();
+        let entry = get_or_start(&mut relays, cx, shared, room);
+        incoming.departure_guard = ended.map(|session| entry.ended_sessions.add(session));
+        entry.send(cx, RelayEvent::Stanza(incoming));
     }
 
     /// Returns a room's queue, or `None` if it has no relay on this node.
@@ -175,11 +186,19 @@ fn get_or_start<'a>(relays: &'a mut HashMap<Jid, Entry>, cx: &Context, shared: &
 fn start(cx: &Context, shared: &Arc<Shared>, room: &Jid) -> Entry {
     // Effectively bounded: `QueueBudget` limits stanzas, and all other events are either responses to them or rare.
     let (events, receiver) = unbounded_channel();
-    let relay = Relay::new(cx.clone(), Arc::clone(shared), room.clone(), receiver);
+    let ended_sessions = EndedSessions::default();
+    let relay = Relay::new(
+        cx.clone(),
+        Arc::clone(shared),
+        room.clone(),
+        receiver,
+        ended_sessions.clone(),
+    );
     tokio::spawn(Box::new(relay).run());
     Entry {
         events,
         queue: QueueBudget::for_room(),
+        ended_sessions,
     }
 }
 
