@@ -1,6 +1,6 @@
 //! Stream resumption on a different node. The session moves without any effect visible in the room.
 
-use protocol::Stanza;
+use protocol::{PresenceType, Stanza};
 
 use crate::cluster::support::{Coven, ROOM, delivered, full_jid, join_on_node, lost, message};
 
@@ -137,5 +137,26 @@ async fn new_session_does_not_receive_room_traffic_of_its_predecessor() {
     bob.sends(&message("hi")).await;
     cluster.settle().await;
     bob.receives(&delivered("bob", "bob", "hi"));
+    successor.receives_nothing();
+}
+
+#[tokio::test]
+async fn departure_handled_during_teardown_does_not_reach_new_session() {
+    let Coven { cluster, carol, .. } = Coven::open().await;
+    cluster.cut(1, 3);
+    // Run the first steps of teardown, so that the relay sees the departure while the session is still bound.
+    drop(carol.session.inbox.close_and_take());
+    let cx = cluster.harness(3).router.context();
+    for to in carol.session.take_directed() {
+        let departure = Stanza::presence(PresenceType::Unavailable).from(carol.session.jid.clone());
+        cx.send(departure.to(to)).await;
+    }
+    cluster.settle().await;
+    carol.leaves().await;
+    let mut successor = join_on_node(&cluster, 2, "carol").await;
+    successor.skips();
+
+    cluster.heal(1, 3);
+    cluster.settle().await;
     successor.receives_nothing();
 }
