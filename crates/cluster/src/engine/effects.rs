@@ -18,7 +18,6 @@ use super::input::Input;
 use super::registry_view;
 use crate::lease::{Effect, Message, Micros, Peer, ProbeResult, RowVersion, SECOND, ServerId, TakeoverReason};
 use crate::link::{HandshakeError, Links, Purpose, Rejection};
-use crate::state::Command;
 use crate::{Group, NodeId, clock, message_kind};
 
 /// Timeout for allocating a node ID before a takeover. Allocation and takeover together must finish within
@@ -40,7 +39,7 @@ impl Driver {
                 Effect::AddMember(node, server) => self.admit(node, server),
                 Effect::DeclareDead(node) => {
                     tracing::debug!(target: "cluster", %node, "node declared dead");
-                    self.spawn_proposal(Command::RemoveMember(node));
+                    self.declare_dead(node);
                 }
                 Effect::TakeOver {
                     expected,

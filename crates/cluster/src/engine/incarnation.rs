@@ -18,13 +18,13 @@ use super::keys::{SharedKeys, load_keys};
 use super::link_handler::LinkHandler;
 use super::membership::{ActiveMembership, Membership};
 use super::prober::spawn_prober;
-use super::proposer::Proposer;
+use super::proposer::{PROPOSAL_TIMEOUT, Proposer};
 use super::streams::MemberStreams;
 use crate::discovery::{Discovery, LocalNode};
 use crate::lease::{Micros, SECOND};
 use crate::link::{ClusterCa, Identity, LinkSettings, Links, Port};
 use crate::raft::{ChangeListener, Consensus};
-use crate::state::{Change, Command, Member};
+use crate::state::{Batch, Change, Command, Member};
 use crate::{Group, NodeId, clock};
 
 /// State that lives as long as one node ID.
@@ -297,6 +297,27 @@ impl Driver {
             server,
             joined_at_micros: clock::unix_micros(),
         }));
+    }
+
+    /// Proposes removing a dead member, provided that this node is still the leader.
+    ///
+    /// This bypasses the [`Proposer`], which would forward the command to a new leader that may since have extended the
+    /// member's lease. The lease state machine repeats the request for as long as this node leads.
+    pub(super) fn declare_dead(&self, node: NodeId) {
+        let Some(consensus) = self
+            .incarnation
+            .as_ref()
+            .and_then(|incarnation| incarnation.consensus.clone())
+        else {
+            return;
+        };
+        tokio::spawn(async move {
+            let commands = vec![Command::RemoveMember(node)];
+            let result = tokio::time::timeout(PROPOSAL_TIMEOUT, consensus.propose(Batch { commands })).await;
+            if !matches!(result, Ok(Ok(_))) {
+                tracing::debug!(target: "cluster", %node, ?result, "removal of dead member was not confirmed");
+            }
+        });
     }
 
     /// Proposes a command without waiting for the result.

@@ -17,7 +17,7 @@ use crate::state::{Batch, Command, MAX_BATCH_BYTES, MAX_BATCH_COMMANDS, Outcome}
 /// Maximum number of batches in flight. Further commands accumulate in the next batch.
 const MAX_BATCHES_IN_FLIGHT: usize = 2;
 /// Proposal timeout, long enough to cover an election.
-const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(5);
+pub(super) const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(5);
 /// Delay before resending a batch that no leader has accepted.
 const RETRY_DELAY: Duration = Duration::from_millis(50);
 /// Maximum number of queued commands. This is more than a node's clients can generate before their requests time out.
