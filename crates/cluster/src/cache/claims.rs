@@ -27,6 +27,7 @@ use bytes::Bytes;
 use i18n::StaticText;
 use parking_lot::Mutex;
 use serde::Serialize;
+use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 use super::backend::STANDALONE;
@@ -45,6 +46,11 @@ const LEASE: Duration = Duration::from_secs(100 * 365 * 24 * 60 * 60);
 /// Interval between scans for orphaned claims: keys that are recorded as owned by this node although no `Claim` exists
 /// for them.
 pub(super) const CLEANUP_INTERVAL: Duration = Duration::from_secs(30);
+/// Interval between scans after a claim or an attempt to acquire one has ended, which is when orphans arise. An orphan
+/// blocks its key on every other node.
+const FAST_SCAN_INTERVAL: Duration = Duration::from_secs(1);
+/// Number of such scans. They must outlast a proposal that is still queued or being retried.
+const FAST_SCANS: u32 = 15;
 
 /// Handle to a table of ownership claims, which decides which node owns a key.
 pub struct Claims<K> {
@@ -90,17 +96,22 @@ impl<K: Serialize> Claims<K> {
                 describe,
             },
         };
+        let (reservation_ended, ended_reservations) = watch::channel(());
         let claims = Arc::new(Inner {
             caches: caches.clone(),
             lock_table: Definition::lock_table_id(table.id),
             reserved: Mutex::default(),
+            reservation_ended,
             lookups: Counters::default(),
         });
         let weak = Arc::downgrade(&claims);
         caches.register(table, definition.description, Some(definition), move || {
             weak.upgrade().map_or((0, 0), |claims| claims.lookups.read())
         });
-        tokio::spawn(release_orphans_periodically(Arc::downgrade(&claims)));
+        tokio::spawn(release_orphans_periodically(
+            Arc::downgrade(&claims),
+            ended_reservations,
+        ));
         Self {
             claims,
             retained: Mutex::default(),
@@ -112,8 +123,7 @@ impl<K: Serialize> Claims<K> {
     /// timeout of 5 s.
     ///
     /// # Errors
-    /// Fails if the claim is not confirmed in time. If it commits later, the key is released within a minute,
-    /// or when this node next claims it.
+    /// Fails if the claim is not confirmed in time. If it commits later, the key is released in the background.
     pub async fn claim(&self, key: &K) -> Result<ClaimOutcome, ProposeError> {
         claim(Arc::clone(&self.claims), encode(key)).await
     }
@@ -188,7 +198,7 @@ impl Claim {
     /// Releases the key and waits for the release to be committed.
     ///
     /// # Errors
-    /// Fails if the release is not confirmed in time. The key is then released within a minute.
+    /// Fails if the release is not confirmed in time. The key is then released in the background.
     #[crate::boxed]
     pub async fn release(self) -> Result<(), ProposeError> {
         let Self { lock, reservation, .. } = self;
@@ -205,6 +215,8 @@ struct Inner {
     lock_table: CacheId,
     /// Keys for which this node holds or is acquiring a [`Claim`].
     reserved: Mutex<HashSet<Bytes>>,
+    /// Wakes the task that releases orphaned claims.
+    reservation_ended: watch::Sender<()>,
     lookups: Counters,
 }
 
@@ -287,13 +299,28 @@ impl Inner {
 }
 
 /// Periodically releases orphaned claims, until the table and all its claims are dropped.
-async fn release_orphans_periodically(table: Weak<Inner>) {
+async fn release_orphans_periodically(table: Weak<Inner>, mut ended_reservations: watch::Receiver<()>) {
+    let mut fast_scans_left: u32 = 0;
     loop {
-        sleep(CLEANUP_INTERVAL).await;
+        let idle_time = if fast_scans_left == 0 {
+            CLEANUP_INTERVAL
+        } else {
+            Duration::ZERO
+        };
+        if timeout(idle_time, ended_reservations.changed()).await.is_ok() {
+            fast_scans_left = FAST_SCANS;
+        }
+        sleep(FAST_SCAN_INTERVAL).await;
+
         let Some(claims) = table.upgrade() else { return };
+        // A fenced node may not learn the outcome of its proposals until it recovers.
+        if claims.caches.inner.period.is_active() {
+            fast_scans_left = fast_scans_left.saturating_sub(1);
+        }
         for (key, token) in claims.orphans() {
             // Failures are retried on the next scan.
             if release(&claims.caches, claims.lock_table, &key, token).await.is_err() {
+                fast_scans_left = FAST_SCANS;
                 break;
             }
         }
@@ -303,5 +330,6 @@ async fn release_orphans_periodically(table: Weak<Inner>) {
 impl Drop for Reservation {
     fn drop(&mut self) {
         self.claims.reserved.lock().remove(&self.key);
+        self.claims.reservation_ended.send_replace(());
     }
 }
