@@ -2,6 +2,8 @@
 
 #![allow(clippy::unwrap_used)]
 
+use std::time::Duration;
+
 use super::claims::CLEANUP_INTERVAL;
 use super::lock::Lock;
 use super::tables::ROOMS;
@@ -64,6 +66,25 @@ async fn orphaned_claim_is_released() {
     tokio::time::sleep(CLEANUP_INTERVAL * 2).await;
     assert_eq!(rooms.owner(&garden), None);
     assert!(held.is_valid());
+}
+
+#[tokio::test(start_paused = true)]
+async fn late_commit_of_abandoned_claim_is_released_promptly() {
+    for delay_secs in [1, 5, 10] {
+        let caches = ClusteredCache::new();
+        let rooms = rooms(&caches);
+        let hall = "hall".to_owned();
+        drop(claim(&rooms, "hall").await.unwrap());
+        tokio::time::sleep(Duration::from_secs(delay_secs)).await;
+
+        let table = Definition::lock_table_id(ROOMS.id);
+        let late = Lock::try_acquire(&caches, table, encode(&hall), CLEANUP_INTERVAL * 10);
+        std::mem::forget(late.await.unwrap().unwrap());
+        assert_eq!(rooms.owner(&hall), Some(NodeId(0)));
+
+        tokio::time::sleep(Duration::from_secs(2)).await;
+        assert_eq!(rooms.owner(&hall), None, "committed after {delay_secs} s");
+    }
 }
 
 #[tokio::test]
