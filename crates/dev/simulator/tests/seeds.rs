@@ -62,6 +62,8 @@ mod regressions {
         replay_during_transfer: "6124",
         restart_just_before_outage: "6145",
         rejoin_response_reaches_next_session: "6267",
+        deposed_leader_declares_death: "49",
+        claim_commits_after_timeout: "53",
     }
 }
 
