@@ -16,7 +16,12 @@ use super::{
     profile::ProfileReply,
     transfer::{TransferReply, TransferredSession},
 };
-use crate::{ConflictPolicy, resend::StreamNotice, sequencer::SequencerMessage, suspended_sessions::SuspendedSession};
+use crate::{
+    ConflictPolicy,
+    resend::StreamNotice,
+    sequencer::{GapRisk, SequencerMessage},
+    suspended_sessions::SuspendedSession,
+};
 
 /// Maximum number of times a stanza is rerouted after missing its session. After that, peers are no longer tried.
 pub(crate) const MAX_HOPS: u8 = 3;
@@ -125,6 +130,8 @@ pub(crate) enum Frame<'a> {
         to: Target<'a>,
         /// Whether it has forwarded every stanza that was sent to the session there.
         is_intact: bool,
+        /// Set if archived messages may have been lost on their way to the old node.
+        gap: Option<GapRisk>,
     },
     /// The response to an IQ request that the receiver sent.
     IqResponse {

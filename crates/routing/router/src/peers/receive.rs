@@ -96,7 +96,9 @@ impl Router {
                     self.transfers.on_transferred(self, node, &to, waiting, is_held).await;
                 }
             }
-            Frame::TransferComplete { to, is_intact } => self.transfers.on_complete(self, node, &to, is_intact),
+            Frame::TransferComplete { to, is_intact, gap } => {
+                self.transfers.on_complete(self, node, &to, is_intact, gap);
+            }
             Frame::SessionMoved { generation, entry } => self.transfers.on_session_moved(self, node, generation, entry),
             Frame::Flushed { jid, generation } => {
                 self.resync.moves.on_flushed(node, jid);

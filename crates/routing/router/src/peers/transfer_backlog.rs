@@ -75,6 +75,8 @@ impl SessionTransfers {
         let is_complete = is_complete || is_flushed;
         // A closed inbox may have rejected stanzas.
         let is_intact = is_flushed && !session.inbox.is_closed();
+        // Read this before emptying the inbox, to which a concurrent fill adds the missed messages.
+        let gap = router.sequencer.gap_risk(session);
         let to = transfer.to;
         let undelivered = std::mem::take(&mut transfer.undelivered);
 
@@ -93,6 +95,7 @@ impl SessionTransfers {
             let frame = Frame::TransferComplete {
                 to: target(session, moved_to.generation),
                 is_intact: is_intact && queued.is_empty(),
+                gap,
             };
             self.cluster_state.send(to, &frame);
             session.set_ended(router);

@@ -20,6 +20,7 @@ use super::{
 use crate::{
     Account, ClientInfo, Gap, Inbox, InboxEntry, Router, Session, SessionTransfers,
     inbox::{self, RemainingMessages},
+    sequencer::{GapRisk, open_gap},
 };
 
 /// Time allowed for peers to report whether they have the session, after which the client has to bind a new resource.
@@ -330,12 +331,25 @@ impl SessionTransfers {
     }
 
     /// Handles the old node's notice that it will forward nothing more.
-    pub(super) fn on_complete(&self, router: &Arc<Router>, node: u64, to: &Target<'_>, is_intact: bool) {
+    pub(super) fn on_complete(
+        &self,
+        router: &Arc<Router>,
+        node: u64,
+        to: &Target<'_>,
+        is_intact: bool,
+        gap: Option<GapRisk>,
+    ) {
         let comes_from = |transfer: &IncomingTransfer| transfer.from == node && transfer.session.jid.as_str() == to.jid;
-        let is_awaited = self.incoming.0.lock().get(&to.generation).is_some_and(comes_from);
-        if is_awaited {
-            self.finish_transfer(router, to.generation, is_intact);
+        let session = match self.incoming.0.lock().get(&to.generation) {
+            Some(transfer) if comes_from(transfer) => transfer.session.clone(),
+            _ => return,
+        };
+        // This node's own link to a failed sequencer says nothing about what the old node has missed. Open the gap
+        // first, so that it starts at the transferred position and holds back the deferred messages.
+        if let Some(risk) = gap {
+            open_gap(router, &session, risk);
         }
+        self.finish_transfer(router, to.generation, is_intact);
     }
 
     /// Releases the stanzas deferred during the transfer, forwarding them if the session has since moved to a third

@@ -277,8 +277,12 @@ impl SessionTransfers {
                 jid: entry.jid.as_str(),
                 generation: entry.generation,
             };
-            self.cluster_state
-                .send(node, &Frame::TransferComplete { to, is_intact: false });
+            let frame = Frame::TransferComplete {
+                to,
+                is_intact: false,
+                gap: None,
+            };
+            self.cluster_state.send(node, &frame);
             return;
         }
         // The notice implies that the new node has stopped sending to the old session.

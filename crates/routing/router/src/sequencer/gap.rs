@@ -166,14 +166,18 @@ impl Position {
 impl Sequencer {
     /// Returns whether the session has a gap, or may be about to because this node or its sequencer has been expelled.
     pub(crate) fn may_have_gap(&self, router: &Router, session: &Session) -> bool {
+        !router.is_active() || self.gap_risk(session).is_some()
+    }
+
+    /// Returns the risk of the session's gap, if any. Assumes the worst while its sequencer's expulsion is unhandled.
+    pub(crate) fn gap_risk(&self, session: &Session) -> Option<GapRisk> {
         let state = self.state.lock();
         let is_expelled = |node| node != state.locks.me() && !state.peers.nodes().contains(&node);
-        !router.is_active()
-            || session.position.has_gap()
-            || state
-                .locks
-                .holder(&session.account.jid)
-                .is_some_and(|holder| is_expelled(holder.node))
+        let holder = state.locks.holder(&session.account.jid);
+        if holder.is_some_and(|holder| is_expelled(holder.node)) {
+            return Some(GapRisk::Likely);
+        }
+        session.position.0.lock().gap.as_ref().map(|gap| gap.risk)
     }
 
     pub(crate) fn export_position(&self, session: &Session) -> TransferredPosition {
@@ -209,7 +213,7 @@ impl Sequencer {
 }
 
 /// Holds back the session's new messages until it has those that it may have missed.
-pub(super) fn open(router: &Arc<Router>, session: &Arc<Session>, risk: GapRisk) {
+pub(crate) fn open(router: &Arc<Router>, session: &Arc<Session>, risk: GapRisk) {
     let mut position = session.position.0.lock();
     let after = position.complete_up_to(session);
     let received = position.received();

@@ -36,7 +36,7 @@ use crate::{
     message_rules::is_carbon_or_query_result,
     peers::frame::{self, Frame},
 };
-pub(crate) use gap::{ArchivePosition, GapRisk, TransferredPosition};
+pub(crate) use gap::{ArchivePosition, GapRisk, TransferredPosition, open as open_gap};
 use locks::Locks;
 use message::Submission;
 pub(crate) use message::{ReceivedOptions, Role, SentOptions, SequencerMessage};
