@@ -85,7 +85,7 @@ impl RowWatch {
     }
 
     /// Returns `true` if reads have shown `group` for at least `duration`, with no gap that could hide another group.
-    fn has_shown_group_for(&self, group: Group, now: Micros, duration: Micros, max_gap: Micros) -> bool {
+    pub(super) fn has_shown_group_for(&self, group: Group, now: Micros, duration: Micros, max_gap: Micros) -> bool {
         self.group_streak
             .is_some_and(|(seen, since, last)| seen == Some(group) && now - since >= duration && now - last <= max_gap)
     }

@@ -227,6 +227,7 @@ impl Lease {
         };
         let ttl = self.settings.member_lease.min(cap).max(0);
         let since_renewal = now.saturating_sub(self.row_watch.renewed_at);
+        let needs_renewal = self.needs_renewal(now);
         let (Some(group), Some(leadership)) = (self.group(), &mut self.leadership) else {
             return;
         };
@@ -245,8 +246,19 @@ impl Lease {
                 number,
                 ttl,
                 since_renewal,
+                needs_renewal,
             }),
         );
+    }
+
+    /// Returns whether this leader has less than half a lease left in the database, or none yet. Without a quorum it
+    /// could not use a renewal, which would only delay a takeover.
+    fn needs_renewal(&self, now: Micros) -> bool {
+        let is_running_out = self
+            .leadership
+            .as_ref()
+            .is_some_and(|leadership| leadership.database_lease_until < now + self.settings.group_lease / 2);
+        is_running_out && now < self.quorum_deadline()
     }
 
     pub(super) fn leader_tick(&mut self, now: Micros) {

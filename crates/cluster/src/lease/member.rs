@@ -56,6 +56,8 @@ pub(super) struct MemberState {
     /// Number of the last grant received before this member renewed the group lease on the leader's behalf. The leader
     /// uses it to date that renewal on its own clock.
     grant_before_renewal: u64,
+    /// Whether the last grant asked this member to renew the group lease.
+    is_renewal_requested: bool,
     request_timer: IntervalTimer,
     join_timer: IntervalTimer,
     renewal_timer: IntervalTimer,
@@ -77,6 +79,7 @@ impl MemberState {
             requests: VecDeque::new(),
             grants: VecDeque::new(),
             grant_before_renewal: 0,
+            is_renewal_requested: false,
             request_timer: IntervalTimer::default(),
             join_timer: IntervalTimer::default(),
             ping_timer: IntervalTimer::default(),
@@ -180,6 +183,7 @@ impl Lease {
         state.lease_until = state
             .lease_until
             .max(counted_from.saturating_add(grant.ttl.min(self.settings.member_lease)));
+        state.is_renewal_requested = grant.needs_renewal;
         state.last_grant_received = now;
         state.last_group_contact = now;
         push_bounded(&mut state.grants, (number, now));
@@ -263,17 +267,21 @@ impl Lease {
 
     /// Renews the group lease on behalf of a leader that cannot reach the database. Does nothing if the leader has
     /// stopped issuing grants, so that its lease expires.
+    ///
+    /// A fenced member renews too. The leader alone decides whether a renewal may revive an expired lease.
     fn renew_for_leader(&mut self, now: Micros) {
-        let interval = self.settings.renew_interval;
-        if !self.is_active(now) {
-            return;
-        }
+        // Short enough that one failed renewal neither lets the lease expire nor exceeds `max_renewal_gap`.
+        let interval = 2 * self.settings.request_interval;
         let Some(group) = self.group() else {
             return;
         };
         let is_granting = now - self.member_state.last_grant_received <= 2 * self.settings.request_interval;
+        let can_read_row = self
+            .row_watch
+            .has_shown_group_for(group, now, 0, self.settings.max_read_gap);
         if is_granting
-            && self.row_watch.is_unchanged_for(group, now, 2 * interval)
+            && can_read_row
+            && self.member_state.is_renewal_requested
             && self.member_state.renewal_timer.restart_if_due(now, interval)
         {
             self.emit(Effect::RenewRow {

@@ -99,6 +99,8 @@ pub struct Grant {
     /// Time since the cluster row was last renewed. A member that becomes leader uses this to continue counting a
     /// database outage from its start.
     pub since_renewal: Micros,
+    /// Whether the leader asks this member to renew the cluster row on its behalf.
+    pub needs_renewal: bool,
 }
 
 /// The single row of the `cluster` table.
