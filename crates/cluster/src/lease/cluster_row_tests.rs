@@ -347,6 +347,61 @@ fn joining_node_fences_group_during_outage_only_if_it_could_take_over() {
     }
 }
 
+#[test]
+fn fenced_member_revives_lease_only_for_leader_with_quorum() {
+    let row = Row {
+        group: Some(GROUP),
+        lease_seq: 1,
+        is_expired: false,
+        is_released: false,
+        members: (1..=3).map(|id| (NodeId(id), ServerId(id))).collect(),
+    };
+    for has_quorum in [true, false] {
+        // The leader cannot reach the database, and node 3 is silent.
+        let mut leader = Lease::new(NodeId(1), ServerId(1), 0, Settings::default(), 0);
+        let mut member = Lease::new(NodeId(2), ServerId(2), 0, Settings::default(), 0);
+        leader.on_servers(row.members.values().copied());
+        member.on_servers(row.members.values().copied());
+
+        let mut has_renewed = false;
+        for now in (0..30 * SECOND).step_by(50_000) {
+            let view = RaftView {
+                group: GROUP,
+                term: 1,
+                leader: Some(NodeId(1)),
+                members: row.members.clone(),
+                voters: row.members.keys().copied().collect(),
+                quorum_acked_at: if has_quorum { now } else { NEVER },
+                departed: DepartedNodes::default(),
+            };
+            leader.on_raft(view.clone(), now);
+            member.on_raft(view, now);
+            member.on_row(&row, now, now);
+            // Heartbeats keep the link between the two healthy.
+            member.on_heard(NodeId(1), now);
+            member.tick(now);
+            for effect in member.take_effects() {
+                match effect {
+                    Effect::Send(_, message) => leader.on_message(NodeId(2), message, now),
+                    Effect::RenewRow { .. } => {
+                        has_renewed = true;
+                        member.on_renewed(GROUP, true, now, now);
+                    }
+                    _ => {}
+                }
+            }
+            tick_and_send(&mut leader, &mut member, true, now);
+
+            if now < 5 * SECOND {
+                assert!(!leader.is_active(now), "a lost group could still be active at {now}");
+            } else if now > 7 * SECOND {
+                assert_eq!(member.is_active(now), has_quorum, "at {now}");
+            }
+        }
+        assert_eq!(has_renewed, has_quorum);
+    }
+}
+
 /// Advances `from` and delivers its messages. Returns whether it attempted a takeover.
 fn tick_and_send(from: &mut Lease, to: &mut Lease, is_connected: bool, now: Micros) -> bool {
     from.tick(now);
