@@ -21,6 +21,7 @@ mod grace;
 mod groups;
 mod memory;
 mod pending;
+mod recent_routes;
 mod requests;
 mod resync;
 mod rivals;
@@ -61,6 +62,7 @@ use crate::{
 use demotions::Demotions;
 use durable_occupants::MissedDeliveries;
 use pending::PendingMessages;
+use recent_routes::RecentRoutes;
 use takeover::Takeover;
 
 pub(crate) use requests::no_such_room;
@@ -141,6 +143,7 @@ pub(crate) struct Room {
     /// Node and nickname of each [rival](rivals) for an occupant's full JID.
     rival_sessions: BTreeMap<Jid, BTreeMap<u64, String>>,
     demotions: Demotions,
+    recent_routes: RecentRoutes,
     /// Stanzas that failed nodes never delivered.
     missed_deliveries: MissedDeliveries,
     /// Messages queued for members who are not in the room.
@@ -202,6 +205,7 @@ impl Room {
             renumbered_sessions: Vec::new(),
             rival_sessions: BTreeMap::new(),
             demotions: Demotions::default(),
+            recent_routes: RecentRoutes::default(),
             missed_deliveries: MissedDeliveries::default(),
             absent_queue: AbsentMemberQueue::default(),
             has_stale_groups: false,

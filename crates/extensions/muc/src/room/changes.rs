@@ -142,6 +142,7 @@ impl Room {
         for request_id in new_request_ids {
             push_recent(&mut self.recent_request_ids, *request_id);
         }
+        self.record_routes(before);
         // A destroyed room's leave events were already written when it was destroyed.
         if self.room_id.is_some() {
             let visits = room_events::joins_and_leaves(&self.cx, before, &self.state);

@@ -83,6 +83,9 @@ impl Room {
             self.move_session(&sender, node);
         }
         if is_join(stanza) {
+            if recorded_node.is_none() {
+                self.order_after_previous_visit(&sender, node);
+            }
             self.check_for_joining_rival(&sender, node);
             self.durable_occupants.mark_adopted(&sender);
             self.forget_rejoining_rival(&sender, node);
@@ -105,12 +108,19 @@ impl Room {
             return self.send_ack(node, request_id.number);
         }
 
+        // A relay withholds the traffic of a session that ended on its node, so a successor need not wait for it.
+        let is_drained =
+            request.is_session_end && recorded_node == Some(node) && self.recent_routes.last_node(&sender).is_none();
+
         // Respond even after a panic, or the stanza would be resent to the next node that runs the room.
         if let Err(error) = catch_panic(self.try_handle(node, &sender, &request)).await {
             self.flush_pending().await;
             // Clean up first: the sender may retry immediately and must not find a half-created room.
             self.delete_if_abandoned().await;
             self.reject(stanza, &error, (node, request_id.number));
+        }
+        if is_drained {
+            self.recent_routes.forget(&sender);
         }
         self.refresh_groups().await;
         self.delete_if_abandoned().await;

@@ -1,0 +1,91 @@
+//! Keeps a join from overtaking stanzas that are still in flight from the same full JID's previous visit.
+//!
+//! A relay routes by full JID, so its stanzas can reach a session on another node, even a successor of the one that
+//! joined. While the JID is in the room, a [move](crate::session_transfer) orders the two relays. The room briefly
+//! remembers the last relay of a JID that has left, so that a join through another node can wait in the same way.
+
+use std::{collections::VecDeque, time::Duration};
+
+use protocol::Jid;
+use tokio::time::Instant;
+
+use super::Room;
+use crate::{
+    durable_occupancy::is_remote,
+    state::RoomState,
+    wire::{Payload, SessionMove},
+};
+
+/// Time after which a live node is assumed to have delivered a stanza.
+const RETENTION: Duration = Duration::from_secs(30);
+/// Maximum number of routes per room. The oldest is evicted first.
+const MAX_ROUTES: usize = 1000;
+
+/// The last nodes to serve the sessions that have recently moved or left, oldest first.
+#[derive(Default)]
+pub(super) struct RecentRoutes(VecDeque<Route>);
+
+struct Route {
+    session: Jid,
+    node: u64,
+    expires_at: Instant,
+}
+
+impl RecentRoutes {
+    fn record(&mut self, session: &Jid, node: u64) {
+        let now = Instant::now();
+        while self.0.len() >= MAX_ROUTES || self.0.front().is_some_and(|route| route.expires_at <= now) {
+            self.0.pop_front();
+        }
+        self.0.push_back(Route {
+            session: session.clone(),
+            node,
+            expires_at: now + RETENTION,
+        });
+    }
+
+    pub(super) fn last_node(&self, session: &Jid) -> Option<u64> {
+        let route = self.0.iter().rfind(|route| route.session == *session)?;
+        (route.expires_at > Instant::now()).then_some(route.node)
+    }
+
+    pub(super) fn forget(&mut self, session: &Jid) {
+        self.0.retain(|route| route.session != *session);
+    }
+}
+
+impl Room {
+    /// Records the local users' sessions that have moved or left since `before`.
+    pub(super) fn record_routes(&mut self, before: &RoomState) {
+        if self.cx.is_standalone() {
+            return;
+        }
+        for (previous, _) in self.state.occupants.changes_since(&before.occupants) {
+            for session in previous.iter().flat_map(|occupant| &occupant.sessions) {
+                let node = self.state.occupants.session_node(&session.jid);
+                if node != Some(session.node) && !is_remote(&self.cx, &session.jid) {
+                    self.recent_routes.record(&session.jid, node.unwrap_or(session.node));
+                }
+            }
+        }
+    }
+
+    /// Makes the relay on `node` buffer a joining session's stanzas until its previous relay has delivered everything.
+    pub(super) fn order_after_previous_visit(&mut self, session: &Jid, node: u64) {
+        let Some(from) = self.recent_routes.last_node(session) else {
+            return;
+        };
+        if from == node || !self.is_alive(from) {
+            return;
+        }
+
+        let moved = SessionMove {
+            id: self.cx.storage().log().next_id(),
+            session: session.clone(),
+            to: node,
+        };
+        self.send(node, Payload::Moved(moved.clone()));
+        self.send(from, Payload::MovedAway(moved));
+        self.recent_routes.record(session, node);
+    }
+}
