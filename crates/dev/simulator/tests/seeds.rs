@@ -64,6 +64,9 @@ mod regressions {
         rejoin_response_reaches_next_session: "6267",
         deposed_leader_declares_death: "49",
         claim_commits_after_timeout: "53",
+        join_overtakes_expelled_relay: "7200",
+        sequencer_lost_during_transfer: "7293",
+        new_leader_without_database: "7304",
     }
 }
 
