@@ -135,7 +135,9 @@ impl Router {
 
     /// Joins or rejoins a cluster and publishes this node's sessions to it.
     ///
-    /// If two sessions have the same full JID, the newer one wins and the other is closed with `conflict`.
+    /// If two sessions have the same full JID, the newer one wins and the other is closed with `conflict`. If this node
+    /// was cut off, the cluster's session counts as newer, whatever the clocks say.
+    ///
     /// `undelivered` holds the frames that this node failed to deliver under its previous ID (see
     /// [`Router::on_undelivered`]).
     pub async fn join(self: &Arc<Self>, peers: Arc<dyn Peers>, undelivered: Vec<(u64, Vec<Bytes>)>) {
@@ -176,7 +178,7 @@ impl Router {
         sessions.retain(|session| !session.has_flag(REVOKED_FLAG) && !session.inbox.is_ending());
         stream::iter(sessions)
             .for_each_concurrent(CONCURRENT_PUBLISHES, |session| async move {
-                match self.membership.republish(&session, epoch).await {
+                match self.membership.republish(&session, epoch, is_up_to_date).await {
                     PublishResult::Published => {
                         self.device_hooks.session_changed(self, &session);
                         let cx = self.context();
@@ -326,7 +328,7 @@ impl Membership {
     }
 
     /// Republishes a session after a join, displacing older sessions with the same full JID.
-    async fn republish(&self, session: &Arc<Session>, epoch: u64) -> PublishResult {
+    async fn republish(&self, session: &Arc<Session>, epoch: u64, is_up_to_date: bool) -> PublishResult {
         let mut attempts = 0;
         while attempts < PUBLISH_ATTEMPTS {
             let entry = session.entry();
@@ -340,7 +342,7 @@ impl Membership {
                 Err(PublishError::Taken(other)) if self.device_hooks.yield_to_adopted(session, &other) => {
                     return PublishResult::Displaced;
                 }
-                Err(PublishError::Taken(other)) if is_newer(&entry, &other) => {
+                Err(PublishError::Taken(other)) if may_displace(&entry, &other, is_up_to_date) => {
                     attempts += 1;
                     if self
                         .session_table
@@ -427,7 +429,15 @@ fn fenced_error() -> StreamError {
     StreamError::with_text(StreamCondition::SystemShutdown, "this node is fenced")
 }
 
-/// Returns whether `one` was bound after `other`. Ties go to the higher node ID, so that both nodes agree.
-fn is_newer(one: &SessionEntry, other: &SessionEntry) -> bool {
-    (one.bound_at, one.node) > (other.bound_at, other.node)
+/// Returns whether a joining node's session may take its full JID from `holder`.
+fn may_displace(joining: &SessionEntry, holder: &SessionEntry, is_up_to_date: bool) -> bool {
+    // A node that was cut off could not bind sessions, so a peer's login took the JID after this session had lost it.
+    // Comparing timestamps would let clock skew close the client's current stream in favor of an abandoned one.
+    let is_peer_login = holder.node != joining.node && holder.bound_at != joining.bound_at;
+    if is_peer_login && !is_up_to_date {
+        return false;
+    }
+
+    // Only clocks order the logins of standalone nodes. Ties go to the higher node ID, so that both nodes agree.
+    (joining.bound_at, joining.node) > (holder.bound_at, holder.node)
 }
