@@ -185,6 +185,33 @@ async fn stalled_bind_does_not_displace_newer_session() {
 }
 
 #[tokio::test]
+async fn rejoining_node_does_not_displace_login_on_node_with_slow_clock() {
+    let cluster = ClusterHarness::open(2).await;
+    let bind = async |node: u64, micros: i64| {
+        let harness = cluster.harness(node);
+        let account = harness.account("romeo@localhost").await;
+        let client = ClientInfo {
+            bound_at: storage::time(micros),
+            ..client_info()
+        };
+        let bound = harness
+            .router
+            .bind(&account, jid(FULL), client, ConflictPolicy::Kick)
+            .await;
+        let session = bound.expect("the resource is free");
+        tokio::spawn(run_session(harness.router.clone(), session));
+    };
+    bind(2, 600_000_000).await;
+    cluster.settle().await;
+    cluster.expel(2).await;
+    bind(1, 0).await;
+
+    cluster.join(2).await;
+
+    assert!(!cluster.harness(1).router.directory().is_empty());
+}
+
+#[tokio::test]
 async fn message_for_canceled_login_goes_to_next_session() {
     let cluster = ClusterHarness::open(2).await;
     let harness = cluster.harness(1);
