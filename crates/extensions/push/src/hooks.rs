@@ -58,6 +58,10 @@ impl DeviceHooks for Devices {
         self.rooms.on_room_presence(router, session, presence)
     }
 
+    fn presence_transferred(&self, router: &Arc<Router>, session: &Arc<Session>, presence: &Stanza) {
+        self.rooms.on_transferred_presence(router, session, presence);
+    }
+
     fn presence_admitted(&self, session: &Session, stanza: &Stanza) {
         self.rooms.track_room_viewers(session, stanza);
     }

@@ -55,6 +55,10 @@ pub trait DeviceHooks: Any + Send + Sync {
     /// room.
     fn directed_presence(&self, router: &Arc<Router>, session: &Arc<Session>, presence: &Stanza) -> bool;
 
+    /// Called when the session's old node forwards room presence, which the rooms passed to [`Self::moved_here`] may
+    /// already reflect.
+    fn presence_transferred(&self, router: &Arc<Router>, session: &Arc<Session>, presence: &Stanza);
+
     /// Called before presence is queued for the session.
     fn presence_admitted(&self, session: &Session, stanza: &Stanza);
 

@@ -389,6 +389,20 @@ impl RoomTracker {
         has_joined
     }
 
+    /// Completes a join whose confirmation reached the session's old node during a transfer. Other events are ignored,
+    /// because that node also forwards presence that it has already applied, such as the end of an earlier visit.
+    pub(crate) fn on_transferred_presence(&self, router: &Arc<Router>, session: &Arc<Session>, presence: &Stanza) {
+        let Some(from) = &presence.from else { return };
+        let join_state = hibernation_state(session)
+            .lock()
+            .rooms
+            .find(from)
+            .map(|room| room.standing);
+        if join_state == Some(JoinState::Entering) && presence.kind == Kind::Presence(PresenceType::Available) {
+            self.on_room_presence(router, session, presence);
+        }
+    }
+
     /// Returns whether to deliver a stanza that is not stored in the account's message log. Filters out duplicate room
     /// history and, if a push-enabled client has fallen behind, typing notifications and read markers from rooms.
     pub(crate) fn should_deliver(&self, session: &Session, stanza: &Stanza) -> bool {

@@ -20,6 +20,7 @@ use super::{
 use crate::{
     Account, ClientInfo, Gap, Inbox, InboxEntry, Router, Session, SessionTransfers,
     inbox::{self, RemainingMessages},
+    presence::is_from_room,
     sequencer::{GapRisk, open_gap},
 };
 
@@ -305,6 +306,12 @@ impl SessionTransfers {
                     MessageOutcome::MovedBack,
                 );
             }
+        }
+        if let InboxEntry::Stanza(delivery) = &entry
+            && is_from_room(&delivery.stanza)
+        {
+            self.device_hooks
+                .presence_transferred(router, &session, &delivery.stanza);
         }
         if let Err(rejected) = session.inbox.push_transferred(entry, is_held) {
             router.reroute_queued(&session, [rejected], 1).await;
