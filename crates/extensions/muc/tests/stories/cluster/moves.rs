@@ -1,6 +1,8 @@
 //! Stream resumption on a different node. The session moves without any effect visible in the room.
 
 use protocol::{PresenceType, Stanza};
+use router::JoinState;
+use testkit::test_rooms::join;
 
 use crate::cluster::support::{Coven, ROOM, delivered, full_jid, join_on_node, lost, message};
 
@@ -159,4 +161,28 @@ async fn departure_handled_during_teardown_does_not_reach_new_session() {
     cluster.heal(1, 3);
     cluster.settle().await;
     successor.receives_nothing();
+}
+
+#[tokio::test]
+async fn join_confirmed_through_previous_node_is_tracked() {
+    let Coven { cluster, .. } = Coven::open().await;
+    let to = full_jid("dave");
+    let mut dave = cluster.harness(3).online(&to).await;
+    cluster.settle().await;
+    // The room never sees the join, so the only confirmation is the one below.
+    cluster.cut(3, 1);
+    cluster.cut(1, 3);
+    dave.sends(&join(&format!("{ROOM}/dave"))).await;
+    let xml = format!(
+        "<presence from='{ROOM}/dave' to='{to}'><x xmlns='http://jabber.org/protocol/muc#user'>\
+         <item affiliation='none' role='participant'/><status code='110'/></x></presence>"
+    );
+    let cx = cluster.harness(1).router.context();
+    cx.send(Stanza::parse(xml.as_bytes()).expect("valid stanza")).await;
+
+    let dave = cluster.resume(&dave, 3, 2).await;
+    cluster.heal(1, 3);
+    cluster.settle().await;
+    let states: Vec<_> = dave.session.joined_rooms().iter().map(|room| room.standing).collect();
+    assert_eq!(states, [JoinState::Occupant]);
 }
