@@ -79,7 +79,7 @@ impl Room {
         // One that only marks the session as stored announces no move, and may come from a node that it has since left.
         let may_be_stale = (request.is_retry || marks_persisted(stanza)) && current_node == recorded_node;
         if is_elsewhere && (current_node == Some(node) || is_arrival(stanza) && !may_be_stale) {
-            self.yield_to_rival(&sender, node);
+            self.yield_to_rival(&sender, node, stanza);
             self.move_session(&sender, node);
         }
         if is_join(stanza) {

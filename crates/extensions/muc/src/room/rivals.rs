@@ -9,13 +9,15 @@
 //!
 //! Only the current owner knows the rivals, so their relays keep a [timeout](crate::dropped_sessions) as a fallback.
 
-use protocol::Jid;
+use protocol::{Jid, Stanza};
 
-use super::Room;
+use super::{Room, gaps::RECOVERY_TIMEOUT};
 use crate::{
     durable_occupancy::is_remote,
     merge,
     notification::status,
+    session_transfer::is_arrival,
+    unloaded::is_join,
     wire::{Delivery, SessionRecord, Update},
 };
 
@@ -44,14 +46,18 @@ impl Room {
         }
     }
 
-    /// Makes the adopted session a rival if a rival on `node` is about to take its place.
-    pub(super) fn yield_to_rival(&mut self, session: &Jid, node: u64) {
+    /// Makes the adopted session a rival if a rival on `node` is about to take its place by sending `stanza`.
+    pub(super) fn yield_to_rival(&mut self, session: &Jid, node: u64, stanza: &Stanza) {
         if let Some(rivals) = self.rival_sessions.get_mut(session)
             && rivals.contains_key(&node)
             && let Some(recorded_node) = self.state.occupants.session_node(session)
             && let Some(occupant) = self.state.occupants.by_session(session)
         {
             rivals.insert(recorded_node, occupant.nick.as_str().to_owned());
+            // The rival has missed messages, unless it joins again or is just the adopted session after a move.
+            if !is_join(stanza) && !is_arrival(stanza) {
+                self.durable_occupants.detach(session, RECOVERY_TIMEOUT);
+            }
         }
     }
 
