@@ -250,7 +250,7 @@ impl Carbons {
                 continue;
             }
             if direction == Carbon::Received {
-                session.record_archive_reads(row);
+                session.record_carbon(row);
             }
             let delivery = self.tracer.with_trace(
                 session,

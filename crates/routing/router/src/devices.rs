@@ -158,6 +158,7 @@ impl Session {
     /// written to the socket.
     pub fn confirm(&self, delivery: &Delivery) {
         self.pending_acks.confirm(delivery);
+        self.confirm_carbon(delivery);
         if let Some(device) = self.device.get() {
             device.confirm(delivery);
         }

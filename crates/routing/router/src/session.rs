@@ -99,7 +99,7 @@ pub struct Session {
     /// Pending read pause for the stream, in microseconds.
     pause: AtomicU32,
     /// Used to publish the session's priority and state to peers.
-    cluster_state: Arc<ClusterState>,
+    pub(crate) cluster_state: Arc<ClusterState>,
     end: EndSignal,
 }
 

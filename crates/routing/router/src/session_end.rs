@@ -95,7 +95,7 @@ impl Router {
 
         // From here on, the client can bind the resource again and receive its messages from the log.
         session.set_ended(self);
-        if is_replay_due || !rows.is_empty() {
+        if is_replay_due || !rows.is_empty() || !session.rows_linked_to_carbons().is_empty() {
             self.replayer.trigger_replay(self, account).await;
         }
         drop(hold_guard);

@@ -309,7 +309,7 @@ fn lock_failed(session: &Session, error: &LockError) -> ReplayOutcome {
 /// Result of sending one row.
 enum SendResult {
     Sent,
-    /// The message is corrupt, its sender is blocked, or the client will fetch it from the archive.
+    /// The message is corrupt, its sender is blocked, or the client gets it from the archive or as a carbon.
     Skipped,
     SessionEnded,
 }
@@ -326,6 +326,13 @@ fn send_row(cx: &Context, session: &Session, row: &StoredMessage) -> SendResult 
         return SendResult::Skipped;
     }
     let is_left_to_archive = row.is_archived && session.reads_from_archive(row.id);
+    if is_left_to_archive && session.link_to_carbon(row.id) {
+        if session.inbox.is_closed() {
+            cx.unlock_messages(session, &[row.id]);
+            return SendResult::SessionEnded;
+        }
+        return SendResult::Skipped;
+    }
     if is_left_to_archive || is_from_blocked(cx, account, &stanza) {
         if !is_left_to_archive {
             cx.tracer().trace(&stanza, Step::BlockedByRecipient);

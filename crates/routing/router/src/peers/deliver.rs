@@ -165,7 +165,7 @@ impl Inbound {
                 && !position.is_some_and(|id| session.position.is_filled(id))
                 && self.admission.admit(&session, &carbon).is_continue()
             {
-                session.record_archive_reads(row);
+                session.record_carbon(row);
                 if let Some(id) = position {
                     session.position.receive(id);
                 }

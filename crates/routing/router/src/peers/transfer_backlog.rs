@@ -102,6 +102,11 @@ impl SessionTransfers {
         }
         drop(outgoing_transfers);
 
+        if is_complete {
+            // A replay may have linked a row after its carbon was forwarded.
+            self.forwarder
+                .unlock_messages(session, &session.rows_linked_to_carbons());
+        }
         if !queued.is_empty() {
             let router = router.clone();
             let account = session.account.clone();
@@ -119,7 +124,9 @@ impl SessionTransfers {
     /// Forwards one entry, returning `false` if the new node is dead. For a row reference, the new node reads the
     /// message from the log.
     fn send_transferred(&self, session: &Session, to: u64, generation: u64, entry: &InboxEntry, is_held: bool) -> bool {
-        if let Some(row) = entry.log_id() {
+        let linked_row = || entry.stanza_id().filter(|id| session.is_linked_to_carbon(*id));
+        let row = entry.log_id().or_else(linked_row);
+        if let Some(row) = row {
             let in_flight = session.account.in_flight();
             in_flight.transfer(row, session.generation, &session.jid, to, generation);
         }
@@ -129,12 +136,20 @@ impl SessionTransfers {
         };
         let frame = Frame::Transferred {
             to: target(session, generation),
-            log_id: entry.log_id().map(LogId::raw),
+            log_id: row.map(LogId::raw),
             stanza_id: entry.stanza_id(),
             is_held,
             stanza: &stanza,
         };
-        self.cluster_state.peers().send(to, frame::encode(&frame)).is_ok()
+        let is_sent = self.cluster_state.peers().send(to, frame::encode(&frame)).is_ok();
+        if !is_sent
+            && entry.log_id().is_none()
+            && let Some(row) = row
+        {
+            // `return_untransferred` only releases the rows that the entries themselves name.
+            session.account.in_flight().release_remote(row, to, generation);
+        }
+        is_sent
     }
 
     /// Handles entries that could not be forwarded to the given `(node, generation)`. Rows are released and replayed,
