@@ -207,6 +207,37 @@ async fn ineligible_clients_get_carbons_of_offline_messages() {
 }
 
 #[tokio::test]
+async fn offline_message_stays_queued_until_its_carbon_is_acknowledged() {
+    for (acks_before_presence, acks_after_presence, expected) in
+        [(true, false, ""), (false, true, ""), (false, false, "m")]
+    {
+        let harness = Harness::open().await;
+        let mut romeo = harness.online(ROMEO).await;
+        let mut juliet = client(&harness, JULIET, None).await;
+        says(&mut romeo, "juliet@localhost", "hi").await;
+        assert_eq!(received(&mut juliet), "r");
+
+        if acks_before_presence {
+            juliet.acknowledges();
+        }
+        juliet.sends("<presence/>").await;
+        assert_eq!(received(&mut juliet), "");
+        if acks_after_presence {
+            juliet.acknowledges();
+        }
+        juliet.drop_connection().await;
+
+        let mut juliet = harness.client(JULIET).await;
+        juliet.sends("<presence/>").await;
+        assert_eq!(
+            received(&mut juliet),
+            expected,
+            "{acks_before_presence} {acks_after_presence}"
+        );
+    }
+}
+
+#[tokio::test]
 async fn bounced_message_produces_no_carbon() {
     let bouncing = OfflineSettings {
         policy: OfflinePolicy::Bounce,
