@@ -109,10 +109,11 @@ impl Forwarder {
             .map_err(|_| peer_timeout())
     }
 
-    /// Leaves the messages that peers have not confirmed to be resent by their senders, which never get an ack for them.
+    /// Leaves unconfirmed messages to be resent by their senders, which never get an ack for them.
     ///
-    /// Call it before a stopping node leaves the cluster. It could not search its peers' write queues afterwards, so it
-    /// would store those messages a second time. It still takes that risk for senders without stream management.
+    /// Call it before a stopping node leaves the cluster. It runs standalone afterwards, so it would store those messages
+    /// behind their sequencers' backs, causing gaps and duplicates. It still takes that risk for messages that nobody
+    /// would resend.
     pub fn abandon_unconfirmed(&self) {
         self.sequencer.abandon_resendable();
     }

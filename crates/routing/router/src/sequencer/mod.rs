@@ -123,6 +123,9 @@ impl Sequencer {
         if !may_write || state.resends.needs_lookup(&identity) || !router.is_active() {
             return None;
         }
+        if state.is_departing && identity.provenance.fingerprint != 0 {
+            return None;
+        }
         let lane = state.lanes.entry(jid.clone()).or_default();
         if std::mem::replace(&mut lane.is_busy, true) {
             return None;
@@ -380,9 +383,14 @@ impl Sequencer {
         state.advance_all(router);
     }
 
-    /// Gives up on the submissions that peers have not confirmed, if their senders will resend them.
+    /// Stops submitting the messages that their senders will resend, for good. Does nothing outside a cluster.
     pub(crate) fn abandon_resendable(&self) {
         let mut state = self.state.lock();
+        if state.peers.is_standalone() && state.peers.is_active() {
+            return;
+        }
+
+        state.is_departing = true;
         let bytes: usize = state
             .lanes
             .values_mut()

@@ -74,12 +74,15 @@ impl Outbox {
         }
     }
 
-    /// Drops the submissions that a peer holds and that their senders will resend. Returns their total size.
+    /// Drops the submissions that their senders will resend, unless this node is already storing them. Returns their
+    /// total size.
     pub(super) fn abandon_resendable(&mut self) -> usize {
-        let abandoned = self.sent.extract_if(.., |_, (node, pending)| {
-            *node != LOCAL && pending.submission.identity.provenance.fingerprint != 0
-        });
-        let bytes: usize = abandoned.map(|(_, (_, pending))| pending.bytes()).sum();
+        let sent = self
+            .sent
+            .extract_if(.., |_, (node, pending)| *node != LOCAL && pending.is_resendable());
+        let mut bytes: usize = sent.map(|(_, (_, pending))| pending.bytes()).sum();
+        let unsent = self.unsent.extract_if(.., |_, pending| pending.is_resendable());
+        bytes += unsent.map(|(_, pending)| pending.bytes()).sum::<usize>();
         self.bytes -= bytes;
         bytes
     }
@@ -133,6 +136,10 @@ impl Outbox {
 impl Pending {
     fn receipt(&self) -> LogId {
         self.submission.identity.provenance.receipt
+    }
+
+    fn is_resendable(&self) -> bool {
+        self.submission.identity.provenance.fingerprint != 0
     }
 
     pub(super) fn bytes(&self) -> usize {

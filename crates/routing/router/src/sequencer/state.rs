@@ -37,6 +37,8 @@ pub(super) struct State {
     /// The incarnation under which this node writes while it relies on `locks`.
     pub(super) writer: Option<u64>,
     pub(super) locks: Locks,
+    /// Whether this node is shutting down while its cluster may keep serving.
+    pub(super) is_departing: bool,
     /// The accounts that have sessions on this node.
     pub(super) online: HashMap<Jid, Online, RandomState>,
     /// The accounts that have messages in progress on this node.
@@ -74,6 +76,7 @@ impl State {
             peers: Arc::new(Standalone::default()),
             writer: None,
             locks: Locks::default(),
+            is_departing: false,
             online: HashMap::default(),
             lanes: HashMap::default(),
             resends: RecentResends::default(),
@@ -86,6 +89,12 @@ impl State {
 
     /// Does whatever an account's state now allows. Returns the backpressure delay of the link to its sequencer.
     pub(super) fn advance(&mut self, router: &Arc<Router>, account: &Jid) -> Duration {
+        if self.is_departing
+            && let Some(lane) = self.lanes.get_mut(account)
+        {
+            self.bytes -= lane.outbox.abandon_resendable();
+        }
+
         let pause = self.dispatch(router, account);
         let is_busy = self.lanes.get(account).is_some_and(|lane| lane.is_busy);
         self.locks.update(account, self.wants_lock(account), is_busy);
