@@ -354,6 +354,13 @@ impl Checker<'_> {
                 if is_offline_message && (is_outage(*at) || is_outage(logins[&delivery.device])) {
                     continue;
                 }
+                // A login skips the messages that are in flight to another device, and inherits them if that one leaves.
+                if is_offline_message
+                    && message.sent_at <= logins[&delivery.device]
+                    && self.has_other_device_left(delivery, logins[&delivery.device], *at)
+                {
+                    continue;
+                }
             }
 
             let is_overtaken = highest.values().any(|other| *other > position);
@@ -370,6 +377,28 @@ impl Checker<'_> {
                 self.report(anomaly, *at, format!("overtaken: {delivery}"));
             }
         }
+    }
+
+    /// Returns whether another of the recipient's devices was connected at `login`, and had disconnected by `now`.
+    fn has_other_device_left(&self, delivery: &Delivery, login: Duration, now: Duration) -> bool {
+        let mut connected = BTreeSet::new();
+        for (at, event) in self.index.events.iter().take_while(|(at, _)| *at <= now) {
+            match event {
+                Event::LoggedIn(device, _) | Event::Resumed(device, _)
+                    if *at <= login && *device != delivery.device && device.user == delivery.device.user =>
+                {
+                    connected.insert(*device);
+                }
+                Event::WentOffline(device) | Event::Disconnected(device, ..) => {
+                    let was_connected = connected.remove(device);
+                    if was_connected && *at >= login {
+                        return true;
+                    }
+                }
+                _ => {}
+            }
+        }
+        false
     }
 
     /// G3: each message has one entry per archive, one feed event and a consistent stanza ID.
