@@ -200,6 +200,33 @@ fn offline_message_may_be_overtaken_only_after_login_without_database() {
 }
 
 #[test]
+fn message_from_before_login_may_be_overtaken_if_inherited_from_another_device() {
+    for (login, other, connects, leaves, expected) in [
+        (12, desktop(Bob), 1, 19, &[][..]),
+        (9, desktop(Bob), 1, 19, &[ReorderedSenders]),
+        (12, desktop(Bob), 1, 11, &[ReorderedSenders]),
+        (12, desktop(Bob), 1, 21, &[ReorderedSenders]),
+        (12, desktop(Bob), 13, 19, &[ReorderedSenders]),
+        (12, phone(Bob), 1, 19, &[ReorderedSenders]),
+        (12, desktop(Dave), 1, 19, &[ReorderedSenders]),
+    ] {
+        let live = delivery("a", phone(Bob), TO_BOB);
+        let delayed = Delivery {
+            path: DeliveryPath::Delayed,
+            ..live.clone()
+        };
+        Script::one_message(TO_BOB)
+            .without(&Event::Received(live))
+            .at(connects, Event::LoggedIn(other, 1))
+            .at(login, Event::LoggedIn(phone(Bob), 1))
+            .message(14, "b", Carol, TO_BOB)
+            .at(leaves, Event::WentOffline(other))
+            .at(20, Event::Received(delayed))
+            .expect(expected);
+    }
+}
+
+#[test]
 fn second_archive_entry_or_event_is_duplicate() {
     for duplicate in [archived("a", TO_BOB, "other"), emitted("a", "other")] {
         Script::one_message(TO_BOB)
