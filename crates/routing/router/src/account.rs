@@ -531,9 +531,14 @@ impl Account {
 
     /// Records that message `id` is in the offline queue: it is stored, but no session has it.
     pub fn mark_queued_offline(&self, id: LogId) {
-        self.last_offline_id.fetch_max(id.raw(), Ordering::AcqRel);
+        self.mark_replayable(id);
         self.has_new_backlog.store(true, Ordering::Release);
         self.set_has_offline_messages(true);
+    }
+
+    /// Records that a replay may deliver message `id`, so that later messages to peers do not overtake it.
+    pub(crate) fn mark_replayable(&self, id: LogId) {
+        self.last_offline_id.fetch_max(id.raw(), Ordering::AcqRel);
     }
 
     /// Returns whether [`Self::mark_queued_offline`] was called since the last call to this method.
@@ -563,7 +568,7 @@ impl Account {
         self.offline_generation.load(Ordering::Acquire)
     }
 
-    /// Returns the latest row passed to [`Self::mark_queued_offline`], even if it has since been delivered.
+    /// Returns the latest row passed to [`Self::mark_replayable`], even if it has since been delivered.
     pub(crate) fn last_offline_id(&self) -> Option<LogId> {
         match self.last_offline_id.load(Ordering::Acquire) {
             0 => None,

@@ -127,6 +127,7 @@ impl Replayer {
         priority: i8,
     ) {
         let _lock = session.account.delivery_lock().await;
+        let _initial_replay = session.backlog.begin_initial_replay();
         if router.sequencer.defer_replay(&session.account.jid) || !session.skip_replay() {
             self.replay(router, session).await;
         }

@@ -101,6 +101,9 @@ impl MessageDelivery {
                 self.message_log
                     .append(router, account, row, &flow.stanza, is_archived, commit)
             })?;
+            if self.is_left_for_next_login(account, row) {
+                account.mark_replayable(row);
+            }
             message_store::add_stanza_id(account, &mut flow.stanza, row);
             self.duplicates.add_first(flow, row, recipients.jids());
             self.tracer
@@ -147,6 +150,18 @@ impl MessageDelivery {
         Ok(id
             .row()
             .map_or(DeliveryOutcome::Undelivered, DeliveryOutcome::StoredOnly))
+    }
+
+    /// Returns whether a new row goes only to disconnected sessions, while no peer is known to have an available one. A
+    /// session that is logging in there is due the row, but its first replay may run before the commit.
+    fn is_left_for_next_login(&self, account: &Account, row: LogId) -> bool {
+        if self.cluster_state.is_standalone() || account.in_flight().contains(row) {
+            return false;
+        }
+        let entries = self.session_table.remote_entries(&account.jid);
+        entries
+            .iter()
+            .all(|entry| entry.priority.is_none_or(|priority| priority < 0))
     }
 
     /// Handles a message that arrives once per device, such as a private message from a room (see `deduplication`). If

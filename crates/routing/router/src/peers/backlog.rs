@@ -48,11 +48,22 @@ struct State {
     last_progress_at: Option<Instant>,
     /// Whether the latest flush status reported that the database is not accepting writes.
     is_stuck: bool,
+    /// Whether the session will accept messages as soon as its current replay returns.
+    is_becoming_available: bool,
 }
 
 /// A token for one read of the log, listing the required rows that the read covers.
 #[derive(Debug)]
 pub struct Replay(SmallVec<[LogId; 1]>);
+
+/// Guard that lets peers require rows during the replay that precedes a session's availability.
+pub(crate) struct InitialReplay<'a>(&'a Backlog);
+
+impl Drop for InitialReplay<'_> {
+    fn drop(&mut self) {
+        self.0.0.lock().is_becoming_available = false;
+    }
+}
 
 impl State {
     fn has_seen(&self, row: LogId) -> bool {
@@ -80,6 +91,12 @@ impl State {
 }
 
 impl Backlog {
+    /// Marks the session as becoming available. Keep the guard, and the account's delivery lock, until it is.
+    pub(crate) fn begin_initial_replay(&self) -> InitialReplay<'_> {
+        self.0.lock().is_becoming_available = true;
+        InitialReplay(self)
+    }
+
     /// Defers messages from peers until `row` is replayed. Returns `true` if the caller must fetch the row, or `false`
     /// if it was already replayed or is being fetched.
     fn require(&self, row: LogId, inbox: &Inbox) -> bool {
@@ -159,6 +176,13 @@ impl Backlog {
 }
 
 impl Session {
+    /// Returns whether rows that are waiting in the log are due to this session.
+    fn accepts_backlog(&self) -> bool {
+        // Read the flag first, because it is cleared after the session becomes available.
+        let is_becoming_available = self.backlog.0.lock().is_becoming_available;
+        is_becoming_available || self.accepts_messages()
+    }
+
     /// Records the start of a replay of the rows following `after`, or of the whole log if `None`.
     #[must_use]
     pub fn begin_replay(&self, after: Option<LogId>) -> Replay {
@@ -199,7 +223,7 @@ impl Replayer {
         delivery: Delivery,
     ) -> Result<(), EnqueueError> {
         if let Some(row) = preceding_row
-            && session.accepts_messages()
+            && session.accepts_backlog()
             && session.backlog.require(row, &session.inbox)
         {
             self.fetch_backlog(router, node, session, row);
@@ -227,7 +251,7 @@ impl Replayer {
                 router.replayer.wait_for_stable_membership(STUCK_TIMEOUT).await;
                 // Check `has_ended` separately, because a session that ended on a fenced node still appears to accept
                 // messages.
-                if session.has_ended() || !session.accepts_messages() || !session.backlog.may_progress() {
+                if session.has_ended() || !session.accepts_backlog() || !session.backlog.may_progress() {
                     session.backlog.drop_required(row, &session.inbox);
                 }
             }
