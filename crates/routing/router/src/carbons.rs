@@ -274,6 +274,7 @@ impl Carbons {
                 &Frame::Carbons {
                     to,
                     position: row,
+                    preceding_row: row.and(account.last_offline_id()),
                     stanza: &stanza,
                 },
             );

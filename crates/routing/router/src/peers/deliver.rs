@@ -153,6 +153,7 @@ impl Inbound {
         node: u64,
         to: &[Target<'_>],
         position: Option<LogId>,
+        preceding_row: Option<LogId>,
         carbon: &[u8],
     ) {
         let Some(carbon) = frame::decode_stanza(node, carbon) else {
@@ -170,7 +171,11 @@ impl Inbound {
                     session.position.receive(id);
                 }
                 let delivery = Delivery::carbon(carbon.clone().to(jid), position);
-                let _ = router.enqueue_with_hooks(&session, delivery, |delivery| session.inbox.push_remote(delivery));
+                let push = |delivery| {
+                    self.replayer
+                        .push_after_backlog(router, node, &session, preceding_row, delivery)
+                };
+                let _ = router.enqueue_with_hooks(&session, delivery, push);
             }
         }
         if let (Some(id), Some(account)) = (position, &carbon.from) {

@@ -53,6 +53,8 @@ pub(crate) enum Frame<'a> {
         to: Vec<Target<'a>>,
         /// The stanza ID of the copied message.
         position: Option<LogId>,
+        /// As in [`Frame::Deliver`].
+        preceding_row: Option<LogId>,
         #[serde(serialize_with = "write")]
         stanza: &'a [u8],
     },

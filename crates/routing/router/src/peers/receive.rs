@@ -70,7 +70,14 @@ impl Router {
                     self.inbound.deliver(self, node, &to, position, hops, &stanza).await;
                 }
             }
-            Frame::Carbons { to, position, stanza } => self.inbound.deliver_carbons(self, node, &to, position, stanza),
+            Frame::Carbons {
+                to,
+                position,
+                preceding_row,
+                stanza,
+            } => self
+                .inbound
+                .deliver_carbons(self, node, &to, position, preceding_row, stanza),
             Frame::Position { account, id } => self.forwarder.advance_positions(account, id),
             Frame::Hello => self.sequencer.on_hello(self, node),
             Frame::Welcome { clock } => {
