@@ -67,6 +67,11 @@ mod regressions {
         join_overtakes_expelled_relay: "7200",
         sequencer_lost_during_transfer: "7293",
         new_leader_without_database: "7304",
+        login_on_node_with_slow_clock: "7669",
+        offline_message_with_unread_carbon: "10014",
+        expelled_during_shutdown: "10465",
+        login_inherits_unacknowledged_messages: "10753",
+        login_overtakes_hibernating_session_rows: "10860",
     }
 }
 
