@@ -98,11 +98,15 @@ async fn removal_of_ended_session_does_not_reach_its_successor_on_another_node()
         carol.leaves().await;
         cluster.settle().await;
         let mut carol = join_on_node(&cluster, 2, "carol").await;
-        carol.skips();
 
+        // The join response may wait for the previous session's node.
         cluster.heal(1, 3);
         cluster.settle().await;
-        carol.receives_nothing();
+        let received: String = std::iter::from_fn(|| carol.next_stanza())
+            .map(|stanza| stanza.to_xml())
+            .collect();
+        assert_eq!(received.matches("code='110'").count(), 1, "{received}");
+        assert!(!received.contains("type='unavailable'"), "{received}");
 
         alice.sends(&message("hi")).await;
         cluster.settle().await;
