@@ -164,6 +164,15 @@ impl RequestContext<'_> {
     pub(crate) async fn commit(&self, tx: PubsubTransaction) -> Result<(), StanzaError> {
         let mut pending = PendingCommit::new(self.cx, self.owner);
         self.map_db_err(tx.commit().await)?;
+
+        // A contact approved on another node may have read the last items just before this commit, so the fan-out needs
+        // a roster that is at least as recent.
+        if let Some(account) = &self.owner.account
+            && let Err(error) = account.sync_roster(self.cx.storage()).await
+        {
+            tracing::warn!(target: "pubsub", %error, "failed to refresh the roster; resending last items later");
+            return Ok(());
+        }
         pending.confirm();
         Ok(())
     }

@@ -59,6 +59,13 @@ async fn resync_audience(cx: Context, owner: Owner) {
     cx.wait_until_active().await;
 
     let Some(account) = &owner.account else { return };
+    while account
+        .sync_roster(cx.storage())
+        .await
+        .is_err_and(|error| error.is_transient())
+    {
+        tokio::time::sleep(RETRY_DELAY).await;
+    }
     for watcher in cx.watchers(account).iter().chain([&account.jid]) {
         for resource in cx.resources(watcher) {
             cx.resync().gaps.add_by_jid(&cx, &resource.jid, Gap::LastItems);

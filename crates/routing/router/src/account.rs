@@ -24,8 +24,8 @@ use std::{
 use arc_swap::{ArcSwap, ArcSwapOption};
 use protocol::Jid;
 use storage::{
-    AccountId, ArchivePreferences, ListQuota, LogId, LogUsage, RosterEdit, RosterEditOutcome, RosterItem, Storage,
-    StorageError,
+    AccountId, ArchivePreferences, ListQuota, LogId, LogUsage, RosterDelta, RosterEdit, RosterEditOutcome, RosterItem,
+    Storage, StorageError,
 };
 use tokio::{
     sync::{Notify, OnceCell},
@@ -232,6 +232,34 @@ impl Account {
                 with_database_timeout(self.profile.get_or_try_init(|| load)).await
             }
         }
+    }
+
+    /// Brings the cached roster up to date with the database, even if a peer's invalidation is still in transit. Costs
+    /// one query if nothing has changed, and none on a standalone node.
+    ///
+    /// # Errors
+    /// Fails if the database is unavailable.
+    pub async fn sync_roster(&self, storage: &Storage) -> Result<(), StorageError> {
+        let Some(profile) = self.loaded_profile() else {
+            return Ok(());
+        };
+        if self.cluster_state.as_ref().is_none_or(|state| state.is_standalone()) {
+            return Ok(());
+        }
+
+        let sync = async {
+            let version = profile.contacts().version();
+            let delta = storage.roster().changes_since(self.id, version).await?;
+            if delta != RosterDelta::Changes(Vec::new()) {
+                self.invalidate_profile();
+            }
+            if self.is_fresh() {
+                return Ok(());
+            }
+            let _guard = self.change_lock.lock().await;
+            self.reload(profile, storage).await
+        };
+        with_database_timeout(Box::pin(sync)).await
     }
 
     fn is_backing_off(&self, storage: &Storage) -> bool {
