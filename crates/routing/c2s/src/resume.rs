@@ -252,7 +252,7 @@ pub(crate) async fn resume_stream(
     let version = client.credentials_version;
     let resumed = match claim_stream(server, account, client.clone(), request).await {
         Err(ResumeError::Failed(failed)) => {
-            router::resend::on_resume_failed(&server.router, account);
+            Box::pin(router::resend::on_resume_failed(&server.router, account)).await;
             return Err(Box::pin(classify_failure(server, account, request, failed)).await);
         }
         other => other?,
@@ -276,6 +276,7 @@ pub(crate) async fn resume_stream(
             {
                 // The client catches up from the archives in a new session.
                 end_session_in_task(server, resumed.bound).await;
+                Box::pin(router::resend::on_resume_failed(&server.router, account)).await;
                 return Err(ResumeError::Failed(not_found(None)));
             }
             Ok(resumed)

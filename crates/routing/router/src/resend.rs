@@ -97,7 +97,11 @@ pub fn on_resumed(router: &Router, session: &Session, received: u32, handled: u3
 
 /// Records a failed resumption. This applies to the whole account, because the client may lose this connection too
 /// and then log in elsewhere without `<resume/>`.
-pub fn on_resume_failed(router: &Router, account: &Account) {
+///
+/// Must complete before the client is sent `<failed/>`. It waits while this node is fenced and cannot notify its peers,
+/// so a client that gives up still has its stream ID and attempts to resume on the next node.
+pub async fn on_resume_failed(router: &Router, account: &Account) {
+    router.wait_until_active().await;
     router.broken_streams.report_broken(account.id.get());
 }
 
