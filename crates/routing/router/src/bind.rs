@@ -10,7 +10,9 @@ use protocol::{Condition, Jid, StanzaError, StreamCondition, StreamError};
 use storage::{Clock, SessionData, SystemClock};
 use tokio::time::timeout;
 
-use crate::{Account, ClientInfo, Router, Session, SessionEntry, hosts::host_gone, session_directory::InsertError};
+use crate::{
+    Account, ClientInfo, InboxEntry, Router, Session, SessionEntry, hosts::host_gone, session_directory::InsertError,
+};
 
 /// Determines what happens when a client binds a resource that is already in use.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -120,6 +122,12 @@ impl Router {
     /// # Errors
     /// Returns `conflict` if another session has the same full JID. See also [`Self::bind`].
     pub async fn bind_adopted(self: &Arc<Self>, session: &Arc<Session>) -> Result<(), StanzaError> {
+        // The device may have logged in on a peer while its record was being read. Reserving the full JID here would
+        // divert that session's messages until the cluster rejects the duplicate.
+        if self.session_table.is_bound(&session.jid) {
+            return Err(Condition::Conflict.into());
+        }
+
         // The record does not list the viewers, so assume only those who may see the session now.
         if session.visible_presence().is_some() {
             session.viewers.add(&self.context().watchers(&session.account));
@@ -270,7 +278,9 @@ impl Drop for Binding<'_> {
         let peers = router.cluster_state().peers();
         let withdrawal = is_published.then(|| peers.withdraw(session.jid.clone(), session.generation));
         // Stanzas for the full JID may have arrived already.
-        let queued = session.inbox.close_and_take();
+        let mut queued = session.inbox.close_and_take();
+        // A session that won the full JID gets its own carbons, and rerouted ones would arrive out of order.
+        queued.retain(|entry| !matches!(entry, InboxEntry::Stanza(delivery) if delivery.is_sequenced_carbon));
         if withdrawal.is_none() && queued.is_empty() {
             return;
         }

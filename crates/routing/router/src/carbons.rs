@@ -82,10 +82,15 @@ impl CarbonRecipients {
         is_excluded: impl Fn(&Jid, Option<i8>) -> bool,
     ) -> Self {
         let local = sessions.iter().filter(|session| session.has_carbons());
-        // A moving session can briefly be in both tables. Its local inbox forwards to the new node.
-        let remote = entries
-            .iter()
-            .filter(|entry| entry.has_carbons && sessions.iter().all(|session| session.jid != entry.jid));
+        // A moving session can briefly be in both tables. Its local inbox forwards to the new node. A different
+        // session that is only trying to bind the same full JID forwards nothing.
+        let is_moving = |entry: &SessionEntry| {
+            let bound_at = entry.bound_at.as_microsecond();
+            sessions
+                .iter()
+                .any(|session| session.jid == entry.jid && session.client.bound_at.as_microsecond() == bound_at)
+        };
+        let remote = entries.iter().filter(|entry| entry.has_carbons && !is_moving(entry));
         let mut recipients = Self {
             local: local
                 .filter(|session| !is_excluded(&session.jid, session.priority()))
