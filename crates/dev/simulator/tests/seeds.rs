@@ -72,6 +72,9 @@ mod regressions {
         expelled_during_shutdown: "10465",
         login_inherits_unacknowledged_messages: "10753",
         login_overtakes_hibernating_session_rows: "10860",
+        approval_during_pep_publish: "12200",
+        adoption_races_with_login: "12372",
+        resumption_fails_on_fenced_node: "12390",
     }
 }
 
