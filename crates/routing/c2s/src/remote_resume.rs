@@ -19,6 +19,7 @@ use stream::{
     HandledCountTooHigh, Outbox,
     stream_management::{not_found, resumed},
 };
+use tokio::time::Instant;
 
 use crate::{
     Server,
@@ -44,6 +45,8 @@ struct ResumeRequest<'a> {
     account_id: i64,
     /// Number of stanzas that the client has received.
     h: u32,
+    /// Age of the client's connection, which is immune to clock skew. Transit time only makes it appear newer.
+    age_millis: u64,
 }
 
 /// The reason a peer declined to hand over a stream.
@@ -53,6 +56,8 @@ enum Rejection {
     TooHigh { h: u32, sent: u32 },
     /// The stream has already ended, after handling `h` of the client's stanzas.
     Ended { h: u32 },
+    /// A newer connection has claimed the stream.
+    Superseded,
 }
 
 /// The counters of a transferred stream. Its session and undelivered stanzas are sent separately.
@@ -102,6 +107,7 @@ impl From<TransferError> for ResumeError {
         match postcard::from_bytes(&rejection) {
             Ok(Rejection::TooHigh { h, sent }) => HandledCountTooHigh { h, sent }.into(),
             Ok(Rejection::Ended { h }) => Self::Failed(not_found(Some(h))),
+            Ok(Rejection::Superseded) => Self::superseded(),
             Err(_) => Self::Failed(not_found(None)),
         }
     }
@@ -112,6 +118,7 @@ pub(crate) async fn resume_from_peer(
     server: &Arc<Server>,
     account: &Arc<Account>,
     client: ClientInfo,
+    opened_at: Instant,
     id: &str,
     h: u32,
 ) -> Result<ResumedStream, ResumeError> {
@@ -120,6 +127,7 @@ pub(crate) async fn resume_from_peer(
         account: account.jid.as_str(),
         account_id: account.id.get(),
         h,
+        age_millis: u64::try_from(opened_at.elapsed().as_millis()).unwrap_or(u64::MAX),
     });
     let _awaited = server.resumptions.awaited.insert(request.clone());
     let streams = server.streams.clone();
@@ -133,7 +141,7 @@ pub(crate) async fn resume_from_peer(
             .transfers()
             .take_over_session(&server.router, &account, client, request.into())
             .await?;
-        restore_stream(&server, session, &state, &id).await
+        restore_stream(&server, session, &state, &id, opened_at).await
     });
     transfer
         .await
@@ -147,6 +155,7 @@ async fn restore_stream(
     session: Arc<Session>,
     state: &[u8],
     id: &str,
+    opened_at: Instant,
 ) -> Result<ResumedStream, ResumeError> {
     let mut bound = BoundStream::new(server, session);
     let Ok(state) = postcard::from_bytes::<StreamCounters>(state) else {
@@ -158,7 +167,11 @@ async fn restore_stream(
     base::metrics::C2S_STREAMS_MOVED.increment();
     bound.stream_management = Some(StreamManagement {
         outbox: Outbox::with_counters(state.acked, state.received),
-        resumption: Some(server.resumptions.insert(id.to_owned(), &bound.session)),
+        resumption: Some(
+            server
+                .resumptions
+                .insert(id.to_owned(), &bound.session, Some(opened_at)),
+        ),
     });
     server
         .router
@@ -211,6 +224,10 @@ async fn detach_stream(server: &Server, request: ResumeRequest<'_>) -> DetachRes
             None => DetachResult::Unknown,
         };
     };
+    if resumption.supersedes(Duration::from_millis(request.age_millis)) {
+        return DetachResult::Rejected(encode(&Rejection::Superseded));
+    }
+
     let Some(mut bound) = request_stream(&resumption, RELEASE_TIMEOUT).await else {
         return DetachResult::Unknown;
     };

@@ -5,6 +5,10 @@
 //! 1. The new connection looks up the stream's ID, posts a `ResumeRequest` and wakes the owner through the inbox.
 //! 2. The owner replies with the `BoundStream`.
 //! 3. The new connection reconciles the counters with the client and resends all unacked stanzas.
+//!
+//! A request is *superseded*, and leaves the stream untouched, if a newer connection has already claimed the stream. The
+//! server cannot always tell that a client has abandoned an attempt: a BOSH session outlives its HTTP connections, and
+//! a TCP connection may be half-open.
 
 use std::{
     collections::{HashMap, VecDeque},
@@ -21,7 +25,7 @@ use stream::{
     HandledCountTooHigh, random_id,
     stream_management::{not_found, resumed},
 };
-use tokio::sync::oneshot;
+use tokio::{sync::oneshot, time::Instant};
 
 use crate::{
     Server,
@@ -59,6 +63,8 @@ pub(crate) struct ResumeHandle {
     pub(crate) id: String,
     pub(crate) session: Arc<Session>,
     resume_request: Mutex<Option<ResumeRequest>>,
+    /// When the newest local connection that has claimed the stream was opened.
+    newest_claimant: Mutex<Option<Instant>>,
 }
 
 /// A new connection's request for a stream that another task owns.
@@ -78,6 +84,21 @@ impl ResumeRequest {
 }
 
 impl ResumeHandle {
+    /// Records a claim by a local connection. Returns `false` if the claim is superseded.
+    fn try_claim(&self, opened_at: Instant) -> bool {
+        let mut newest = self.newest_claimant.lock();
+        if newest.is_some_and(|newest| newest > opened_at) {
+            return false;
+        }
+        *newest = Some(opened_at);
+        true
+    }
+
+    /// Returns whether a claim by a peer's connection of the given age is superseded.
+    pub(crate) fn supersedes(&self, age: Duration) -> bool {
+        self.newest_claimant.lock().is_some_and(|newest| newest.elapsed() < age)
+    }
+
     /// Takes the pending request, unless the requester has given up.
     pub(crate) fn take_resume_request(&self) -> Option<ResumeRequest> {
         self.resume_request.lock().take().filter(ResumeRequest::is_waiting)
@@ -87,15 +108,16 @@ impl ResumeHandle {
 impl ResumptionRegistry {
     /// Registers a resumable stream under a new ID.
     pub(crate) fn register(&self, session: &Arc<Session>) -> Arc<ResumeHandle> {
-        self.insert(random_id(), session)
+        self.insert(random_id(), session, None)
     }
 
-    /// Registers a resumable stream under the given ID.
-    pub(crate) fn insert(&self, id: String, session: &Arc<Session>) -> Arc<ResumeHandle> {
+    /// Registers a resumable stream under the given ID. `claimant` is when the resuming connection was opened.
+    pub(crate) fn insert(&self, id: String, session: &Arc<Session>, claimant: Option<Instant>) -> Arc<ResumeHandle> {
         let resumption = Arc::new(ResumeHandle {
             id,
             session: session.clone(),
             resume_request: Mutex::default(),
+            newest_claimant: Mutex::new(claimant),
         });
         self.streams.lock().insert(resumption.id.clone(), resumption.clone());
         resumption
@@ -234,6 +256,14 @@ pub(crate) enum ResumeError {
     Stream(StreamError),
 }
 
+impl ResumeError {
+    /// Rejects a superseded request. This is fatal, because a Bind 2 fallback would replace the resumed session.
+    pub(crate) fn superseded() -> Self {
+        let text = "the stream was resumed on a newer connection";
+        Self::Stream(StreamError::with_text(StreamCondition::Conflict, text))
+    }
+}
+
 impl From<HandledCountTooHigh> for ResumeError {
     fn from(error: HandledCountTooHigh) -> Self {
         Self::Stream(error.into())
@@ -247,10 +277,11 @@ pub(crate) async fn resume_stream(
     server: &Arc<Server>,
     account: &Arc<Account>,
     client: ClientInfo,
+    opened_at: Instant,
     request: &Element,
 ) -> Result<ResumedStream, ResumeError> {
     let version = client.credentials_version;
-    let resumed = match claim_stream(server, account, client.clone(), request).await {
+    let resumed = match claim_stream(server, account, client.clone(), opened_at, request).await {
         Err(ResumeError::Failed(failed)) => {
             Box::pin(router::resend::on_resume_failed(&server.router, account)).await;
             return Err(Box::pin(classify_failure(server, account, request, failed)).await);
@@ -326,6 +357,7 @@ async fn claim_stream(
     server: &Arc<Server>,
     account: &Arc<Account>,
     client: ClientInfo,
+    opened_at: Instant,
     request: &Element,
 ) -> Result<ResumedStream, ResumeError> {
     let unknown = || ResumeError::Failed(not_found(None));
@@ -337,9 +369,13 @@ async fn claim_stream(
     let Some(resumption) = server.resumptions.find(id, &account.jid, account.id) else {
         return match server.resumptions.handled_count(id, &account.jid) {
             Some(h) => Err(ResumeError::Failed(not_found(Some(h)))),
-            None => remote_resume::resume_from_peer(server, account, client, id, h).await,
+            None => remote_resume::resume_from_peer(server, account, client, opened_at, id, h).await,
         };
     };
+    if !resumption.try_claim(opened_at) {
+        return Err(ResumeError::superseded());
+    }
+
     let mut bound = request_stream(&resumption, HANDOVER_TIMEOUT)
         .await
         .ok_or_else(unknown)?;

@@ -158,8 +158,9 @@ impl Negotiation {
         let server = self.server.clone();
         let account = self.find_account(authenticated);
         let client = self.client_info(authenticated);
+        let opened_at = self.opened_at;
         let resuming = self.with_admission(LoginStep::Resume, async move {
-            resume_stream(&server, &account, client, request).await
+            resume_stream(&server, &account, client, opened_at, request).await
         });
         tokio::select! {
             biased;

@@ -61,6 +61,8 @@ pub(crate) struct Negotiation {
     /// The resource of the client's previous session, if resuming it failed but it is still hibernating (kept alive for
     /// push notifications). The new session replaces it.
     former_resource: Option<String>,
+    /// Orders this connection among its client's attempts to resume a stream.
+    opened_at: Instant,
     sasl_failures: u32,
     has_requested_form: bool,
     has_registered: bool,
@@ -98,6 +100,7 @@ impl Negotiation {
             account: None,
             user_agent: UserAgent::default(),
             former_resource: None,
+            opened_at: Instant::now(),
             sasl_failures: 0,
             has_requested_form: false,
             has_registered: false,
