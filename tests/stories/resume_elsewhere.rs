@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use protocol::{Element, ns};
 use testkit::{
-    server::Setup,
+    client::Connect,
+    server::{PASSWORD, Setup},
     sm_client::{ResumeState, SmClient, bodies, condition, make_contacts},
     test_servers::ServerCluster,
 };
@@ -297,6 +298,27 @@ async fn resuming_on_another_node_with_excessive_count_is_stream_error() {
     let (reply, _wire) = lost.request_resume(servers.server(2), &lost.jid).await;
     assert!(reply.is("error", ns::STREAM), "{}", reply.to_xml());
     assert!(reply.elements().any(|it| it.name == "handled-count-too-high"));
+}
+
+#[tokio::test]
+async fn abandoned_attempt_cannot_take_stream_from_newer_connection() {
+    for (abandoned_node, resumed_node) in [(1, 1), (1, 2), (2, 1), (2, 2)] {
+        let servers = ServerCluster::open(2).await;
+        let [juliet, mut romeo, _nurse] = three_users(&servers, 1, 1).await;
+        let lost = juliet.drop_connection();
+        let account = lost.jid.to_bare();
+        let address = servers.server(abandoned_node).direct_tls;
+        let login = Connect::DirectTls(address).log_in(&account, PASSWORD);
+        let mut abandoned = login.await.expect("login failed").wire;
+        // The attempts must be further apart than a request's transit time between nodes.
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        let mut juliet = lost.clone().resume(servers.server(resumed_node)).await;
+
+        let reply = lost.request_resume_on(&mut abandoned).await;
+        assert_eq!(condition(&reply), "conflict", "{}", reply.to_xml());
+        romeo.send_numbered(&juliet.jid, [1]).await;
+        assert_eq!(juliet.bodies(1).await, [1]);
+    }
 }
 
 #[tokio::test]
