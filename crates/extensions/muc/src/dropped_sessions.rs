@@ -50,6 +50,12 @@ impl DroppedSessions {
         });
     }
 
+    /// Returns the nickname that the sender of `stanza` had, if it is a dropped session.
+    pub(crate) fn sender_nick(&self, stanza: &Stanza) -> Option<String> {
+        let dropped = self.0.get(stanza.from.as_ref()?)?;
+        dropped.occupant.resource().map(str::to_owned)
+    }
+
     pub(crate) fn forget(&mut self, session: &Jid) {
         self.0.remove(session);
     }

@@ -32,7 +32,11 @@ impl EndedSessions {
     }
 
     pub(crate) fn withholds(&self, recipient: &Jid, stanza: &Stanza) -> bool {
-        is_room_traffic(stanza) && self.0.lock().contains_key(recipient)
+        is_room_traffic(stanza) && self.contains(recipient)
+    }
+
+    pub(crate) fn contains(&self, session: &Jid) -> bool {
+        self.0.lock().contains_key(session)
     }
 }
 

@@ -293,6 +293,7 @@ impl Relay {
                 process_id: self.shared.process_id,
                 number,
             },
+            dropped_nick: self.dropped_sessions.sender_nick(&stanza),
             stanza,
             is_node_closing: self.shared.is_draining() || !self.cx.is_active(),
             screened_recipients,
@@ -341,7 +342,7 @@ impl Relay {
             (Payload::Claimed { is_retry }, Some(node)) => self.on_claimed(node, is_retry),
             (Payload::Moved(moved), _) => self.begin_arrival(moved),
             (Payload::MovedAway(moved), _) => {
-                if !self.arrivals.defer_confirmation(&moved) {
+                if !self.has_served_predecessor(&moved) && !self.arrivals.defer_confirmation(&moved) {
                     confirm_delivery(&self.cx, &self.shared, &self.room, moved);
                 }
             }
@@ -364,6 +365,16 @@ impl Relay {
             }
             (_, None) => {}
         }
+    }
+
+    /// Returns whether this relay's stanzas went to an earlier session with the moved session's full JID.
+    fn has_served_predecessor(&self, moved: &SessionMove) -> bool {
+        let Some(bound_at) = moved.bound_at else { return false };
+        let sessions = self.cx.local_sessions(&moved.session);
+        self.ended_sessions.contains(&moved.session)
+            || sessions
+                .iter()
+                .any(|session| session.jid == moved.session && session.client.bound_at.as_millisecond() < bound_at)
     }
 
     /// Returns whether `node` is the current owner. `None` denotes the room task on this node.
@@ -502,6 +513,7 @@ impl Relay {
         let requests = self.unacked.iter_mut().map(|UnackedRequest { request, .. }| {
             // An earlier owner may have stored this request, or the client's resend of it.
             request.needs_lookup |= request.is_retry || request.provenance.fingerprint != 0;
+            request.dropped_nick = self.dropped_sessions.sender_nick(&request.stanza);
             let payload = Payload::Request(request.clone());
             request.is_retry = true;
             payload

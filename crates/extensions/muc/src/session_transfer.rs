@@ -7,7 +7,8 @@
 //!
 //! Room stanzas may still be in flight through the previous node at that point. To keep them from being overtaken, the
 //! new node's relay buffers later stanzas until the previous node's relay confirms that it has delivered everything.
-//! Without that confirmation the session may have a gap, so it is removed from the room with status 333.
+//! Without that confirmation the session may have a gap, so it is removed from the room with status 333. A relay
+//! that was serving another session with the same full JID therefore never confirms.
 //!
 //! A session can leave and return before the first confirmation arrives. Each stay then has its own buffer, because the
 //! stanzas in between are on another node.
@@ -46,6 +47,7 @@ const MAX_EARLY_CONFIRMATIONS: usize = 1000;
 const NS: &str = "urn:hearth:room";
 const PERSISTED_MARKER: &str = "recorded";
 const OCCUPANT_MARKER: &str = "occupant";
+const BOUND_MARKER: &str = "bound";
 const DEPARTURE_MARKER: &str = "departing";
 
 impl Rooms {
@@ -53,7 +55,7 @@ impl Rooms {
     pub(crate) async fn announce_persisted(&self, cx: &Context, session: &Session) {
         let payload = Element::new(PERSISTED_MARKER, NS);
         for room in self.joined_rooms(session) {
-            cx.send(arrival(&session.jid, room).child(&payload)).await;
+            cx.send(session_arrival(session, room).child(&payload)).await;
         }
     }
 
@@ -66,13 +68,19 @@ impl Rooms {
             let joined = confirmed
                 .iter()
                 .find(|joined| joined.occupant.bare_str() == room.as_str());
-            let mut stanza = arrival(&session.jid, room);
+            let mut stanza = session_arrival(session, room);
             if let Some(nick) = joined.and_then(|joined| joined.occupant.resource()) {
                 stanza = stanza.child(&Element::new(OCCUPANT_MARKER, NS).attr("nick", nick));
             }
             cx.send(stanza).await;
         }
     }
+}
+
+/// Builds an arrival with the session's bind time, which distinguishes it from other sessions with its full JID.
+fn session_arrival(session: &Session, room: Jid) -> Stanza {
+    let bound_at = session.client.bound_at.as_millisecond().to_string();
+    arrival(&session.jid, room).child(&Element::new(BOUND_MARKER, NS).attr("at", bound_at.as_str()))
 }
 
 /// Builds an arrival: an internal stanza whose only effect is to update the sender's node in the room.
@@ -83,6 +91,14 @@ fn arrival(session: &Jid, room: Jid) -> Stanza {
 /// Returns whether `stanza` only announces which node its sender is on.
 pub(crate) fn is_arrival(stanza: &Stanza) -> bool {
     stanza.kind == Kind::Presence(PresenceType::Probe)
+}
+
+/// Returns when the sender of an [arrival](is_arrival) was bound, in Unix milliseconds.
+pub(crate) fn bind_time(stanza: &Stanza) -> Option<i64> {
+    if !is_arrival(stanza) {
+        return None;
+    }
+    stanza.find(BOUND_MARKER, NS)?.to_element().get("at")?.parse().ok()
 }
 
 /// Returns the nickname under which the sender of an [arrival](is_arrival) believes it is in the room.
@@ -282,6 +298,7 @@ mod tests {
             id: LogId::from_raw(id),
             session: session.clone(),
             to: 1,
+            bound_at: None,
         }
     }
 

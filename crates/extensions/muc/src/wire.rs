@@ -79,6 +79,8 @@ pub(crate) struct SessionMove {
     pub(crate) session: Jid,
     /// The session's new node.
     pub(crate) to: u64,
+    /// The session's bind time in Unix milliseconds, if it expects to continue where the previous relay left off.
+    pub(crate) bound_at: Option<i64>,
 }
 
 /// A client's stanza, forwarded to the owner node.
@@ -100,6 +102,8 @@ pub(crate) struct Request {
     pub(crate) is_retry: bool,
     /// Whether this is the unavailable presence of a local session that has ended.
     pub(crate) is_session_end: bool,
+    /// The nickname of a sender that an owner has [dropped](crate::dropped_sessions) without notice.
+    pub(crate) dropped_nick: Option<String>,
 }
 
 /// One part of a node's record, sent to the owner node.
@@ -318,6 +322,7 @@ mod tests {
             id: LogId::from_raw(10),
             session: room.clone(),
             to: 7,
+            bound_at: Some(11),
         };
         for payload in [
             Payload::Update(update),

@@ -208,7 +208,7 @@ impl Room {
     /// Moves a remote occupant's session to this node because the node `from` is shutting down.
     pub(super) fn adopt_remote_session(&mut self, session: &Jid, from: u64) {
         if from != self.cx.node() && self.state.occupants.session_node(session) == Some(from) {
-            self.move_session(session, self.cx.node());
+            self.move_session(session, self.cx.node(), None);
         }
     }
 }

@@ -83,6 +83,7 @@ impl Room {
             id: self.cx.storage().log().next_id(),
             session: session.clone(),
             to: node,
+            bound_at: None,
         };
         self.send(node, Payload::Moved(moved.clone()));
         self.send(from, Payload::MovedAway(moved));

@@ -22,7 +22,7 @@ use crate::{
     rate_limits::{Traffic, TrafficClass},
     request::{IqRequest, MessageRequest, PresenceRequest, Request},
     room_request::{Output, RoomRequest},
-    session_transfer::{expected_nick, is_arrival, is_departure, marks_persisted},
+    session_transfer::{bind_time, expected_nick, is_arrival, is_departure, marks_persisted},
     trust_level::TrustLevel,
     unloaded::is_join,
     wire,
@@ -79,8 +79,8 @@ impl Room {
         // One that only marks the session as stored announces no move, and may come from a node that it has since left.
         let may_be_stale = (request.is_retry || marks_persisted(stanza)) && current_node == recorded_node;
         if is_elsewhere && (current_node == Some(node) || is_arrival(stanza) && !may_be_stale) {
-            self.yield_to_rival(&sender, node, stanza);
-            self.move_session(&sender, node);
+            self.yield_to_rival(&sender, node, &request);
+            self.move_session(&sender, node, bind_time(stanza));
         }
         if is_join(stanza) {
             if recorded_node.is_none() {

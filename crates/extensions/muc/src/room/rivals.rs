@@ -7,9 +7,10 @@
 //! The room adopts one of the sessions. The others are *rivals*, which believe that they are in the room but have not
 //! been caught up. The router then ends all sessions but one, in any order.
 //!
-//! Only the current owner knows the rivals, so their relays keep a [timeout](crate::dropped_sessions) as a fallback.
+//! Only the current owner knows the rivals, so their relays mark their requests for the next one, and keep a
+//! [timeout](crate::dropped_sessions) as a fallback.
 
-use protocol::{Jid, Stanza};
+use protocol::Jid;
 
 use super::{Room, gaps::RECOVERY_TIMEOUT};
 use crate::{
@@ -18,7 +19,7 @@ use crate::{
     notification::status,
     session_transfer::is_arrival,
     unloaded::is_join,
-    wire::{Delivery, SessionRecord, Update},
+    wire::{Delivery, Request, SessionRecord, Update},
 };
 
 impl Room {
@@ -46,16 +47,22 @@ impl Room {
         }
     }
 
-    /// Makes the adopted session a rival if a rival on `node` is about to take its place by sending `stanza`.
-    pub(super) fn yield_to_rival(&mut self, session: &Jid, node: u64, stanza: &Stanza) {
+    /// Makes the adopted session a rival if a rival on `node` is about to take its place by sending `request`.
+    pub(super) fn yield_to_rival(&mut self, session: &Jid, node: u64, request: &Request) {
+        // A join catches the rival up, and the previous relay verifies an arrival.
+        let has_gap = !is_join(&request.stanza) && !is_arrival(&request.stanza);
+        if has_gap && let Some(nick) = &request.dropped_nick {
+            let rivals = self.rival_sessions.entry(session.clone()).or_default();
+            rivals.insert(node, nick.clone());
+        }
+
         if let Some(rivals) = self.rival_sessions.get_mut(session)
             && rivals.contains_key(&node)
             && let Some(recorded_node) = self.state.occupants.session_node(session)
             && let Some(occupant) = self.state.occupants.by_session(session)
         {
             rivals.insert(recorded_node, occupant.nick.as_str().to_owned());
-            // The rival has missed messages, unless it joins again or is just the adopted session after a move.
-            if !is_join(stanza) && !is_arrival(stanza) {
+            if has_gap {
                 self.durable_occupants.detach(session, RECOVERY_TIMEOUT);
             }
         }

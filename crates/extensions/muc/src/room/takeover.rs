@@ -339,7 +339,7 @@ impl Room {
                 lost.push(session);
             } else {
                 // The session's node may have rejoined, and an update would overwrite the record that it must report.
-                self.move_session(&session, local_node);
+                self.move_session(&session, local_node, None);
             }
         }
         if !missed.is_empty() {
@@ -368,12 +368,12 @@ impl Room {
         };
         let moved = sessions.filter_map(|(_, session)| Some((session.jid.clone(), new_node(&session.jid)?)));
         for (session, node) in moved.collect::<Vec<_>>() {
-            self.move_session(&session, node);
+            self.move_session(&session, node, None);
         }
     }
 
-    /// Routes the session's stanzas through `node` from now on.
-    pub(super) fn move_session(&mut self, session: &Jid, node: u64) {
+    /// Routes the session's stanzas through `node` from now on. For `bound_at`, see [`SessionMove::bound_at`].
+    pub(super) fn move_session(&mut self, session: &Jid, node: u64, bound_at: Option<i64>) {
         let Some(from) = self.state.occupants.session_node(session) else {
             return;
         };
@@ -381,6 +381,7 @@ impl Room {
             id: self.cx.storage().log().next_id(),
             session: session.clone(),
             to: node,
+            bound_at,
         };
         let is_orderly = self.is_alive(from);
         if is_orderly {
