@@ -1,8 +1,11 @@
 //! Stream resumption on a different node. The session moves without any effect visible in the room.
 
+use std::time::Duration;
+
 use protocol::{PresenceType, Stanza};
 use router::JoinState;
-use testkit::test_rooms::join;
+use testkit::{test_cluster::ClusterHarness, test_rooms::join, test_router::Client};
+use tokio::time;
 
 use crate::cluster::support::{Coven, ROOM, delivered, full_jid, join_on_node, lost, message};
 
@@ -185,4 +188,40 @@ async fn join_confirmed_through_previous_node_is_tracked() {
     cluster.settle().await;
     let states: Vec<_> = dave.session.joined_rooms().iter().map(|room| room.standing).collect();
     assert_eq!(states, [JoinState::Occupant]);
+}
+
+#[tokio::test]
+async fn moving_session_does_not_inherit_the_position_of_its_predecessor() {
+    let Coven {
+        cluster,
+        mut alice,
+        carol,
+        ..
+    } = Coven::open().await;
+    // This session keeps the account on node 3, so that the login does not wait for the link.
+    let _other_device = cluster.harness(3).client("carol@localhost/b").await;
+    // The room sees neither the departure nor the successor's join, only its arrival.
+    cluster.cut(3, 1);
+    carol.leaves().await;
+    cluster.settle().await;
+    let successor = join_on_node(&cluster, 3, "carol").await;
+    let mut successor = cluster.resume(&successor, 3, 2).await;
+    alice.sends(&message("hi")).await;
+    cluster.settle().await;
+
+    let received = received_after_timeouts(&cluster, &mut successor).await;
+    assert!(received.contains("code='333'"), "{received}");
+    assert!(!received.contains("<body>"), "{received}");
+}
+
+/// Lets the relays' timeouts expire, and returns everything that the client has received.
+async fn received_after_timeouts(cluster: &ClusterHarness, client: &mut Client) -> String {
+    time::pause();
+    time::advance(Duration::from_secs(11)).await;
+    time::resume();
+    time::sleep(Duration::from_millis(10)).await;
+    cluster.settle().await;
+    std::iter::from_fn(|| client.next_stanza())
+        .map(|stanza| stanza.to_xml())
+        .collect()
 }
