@@ -102,12 +102,12 @@ impl Record {
         let parts = sessions.chain(visible).map(|delta| Report {
             delta,
             is_last_part: false,
-            oldest_unacked: None,
+            ..Report::default()
         });
         let last = Report {
             delta: last,
             is_last_part: true,
-            oldest_unacked: None,
+            ..Report::default()
         };
         parts.chain([last]).collect()
     }

@@ -31,7 +31,7 @@ use crate::{
     queues::Reservation,
     record::Record,
     relay_registry::{ClientStanza, EventReceiver, RelayEvent},
-    room::{Room, RoomEvent, RoomHandle},
+    room::{RecentRoutes, Room, RoomEvent, RoomHandle},
     service::Shared,
     session_transfer::{ARRIVAL_TIMEOUT, ArrivalBuffers, confirm_delivery, departure},
     slow_readers::{self, SlowReaders},
@@ -50,6 +50,8 @@ const RELEASE_DELAY: Duration = Duration::from_millis(10);
 const CLAIM_INTERVAL: Duration = Duration::from_millis(200);
 /// Cap on the claim delay, in intervals, regardless of cluster size.
 const MAX_CLAIM_INTERVALS: u32 = 4;
+/// Maximum number of forwarded sessions in a report, so that it fits in one message even with the longest JIDs.
+const MAX_FORWARDED_SESSIONS: usize = 200;
 
 /// The task that represents a room on one node.
 pub(crate) struct Relay {
@@ -74,6 +76,8 @@ pub(crate) struct Relay {
     slow_readers: SlowReaders,
     dropped_sessions: DroppedSessions,
     arrivals: ArrivalBuffers,
+    /// See [`Report::forwarded_sessions`].
+    forwarded_routes: RecentRoutes,
     /// Held during shutdown until all remote occupants have been handed over.
     handover_guard: Option<watch::Receiver<()>>,
     /// Sessions in the record that appeared abandoned at the last check.
@@ -123,6 +127,7 @@ impl Relay {
             slow_readers: SlowReaders::default(),
             dropped_sessions: DroppedSessions::default(),
             arrivals: ArrivalBuffers::default(),
+            forwarded_routes: RecentRoutes::default(),
             handover_guard: None,
             suspect_sessions: BTreeSet::new(),
             next_check: Instant::now() + ADOPTION_TIMEOUT,
@@ -154,7 +159,7 @@ impl Relay {
                 }
                 Ok(None) => return,
                 Err(_) if lookup_at.is_some() => Box::pin(self.find_owner()).await,
-                Err(_) if self.is_unused() && self.shared.relays.try_remove(&self.room, &self.events) => return,
+                Err(_) if self.is_idle() && self.shared.relays.try_remove(&self.room, &self.events) => return,
                 Err(_) => self.unacked.shrink_to_fit(),
             }
         }
@@ -190,10 +195,12 @@ impl Relay {
 
     /// Returns whether the room task has exited and nothing on this node needs the room.
     fn can_exit(&self) -> bool {
-        matches!(self.owner, Owner::Unknown)
-            && self.next_lookup.is_none()
-            && self.is_unused()
-            && self.arrivals.is_empty()
+        matches!(self.owner, Owner::Unknown) && self.next_lookup.is_none() && self.is_idle() && self.arrivals.is_empty()
+    }
+
+    /// Returns whether the relay needs no owner and has nothing to remember.
+    fn is_idle(&self) -> bool {
+        self.is_unused() && self.forwarded_routes.sessions().next().is_none()
     }
 
     fn is_unused(&self) -> bool {
@@ -342,6 +349,7 @@ impl Relay {
             (Payload::Claimed { is_retry }, Some(node)) => self.on_claimed(node, is_retry),
             (Payload::Moved(moved), _) => self.begin_arrival(moved),
             (Payload::MovedAway(moved), _) => {
+                self.forwarded_routes.forget(&moved.session);
                 if !self.has_served_predecessor(&moved) && !self.arrivals.defer_confirmation(&moved) {
                     confirm_delivery(&self.cx, &self.shared, &self.room, moved);
                 }
@@ -499,10 +507,14 @@ impl Relay {
             session.is_present = is_present(&self.cx, &session.jid);
             session.is_detached = self.detached_sessions.contains(&session.jid);
         }
-        let reports = match is_requested || !self.record.sessions.is_empty() {
+        let mut reports = match is_requested || !self.record.sessions.is_empty() {
             true => self.record.to_report(),
             false => Vec::new(),
         };
+        if let Some(last) = reports.last_mut() {
+            let sessions = self.forwarded_routes.sessions();
+            last.forwarded_sessions = sessions.take(MAX_FORWARDED_SESSIONS).cloned().collect();
+        }
         let oldest_unacked = self.unacked.front().map(|pending| pending.request.request_id.number);
         let reports = reports.into_iter().map(|report| {
             Payload::Report(Report {
@@ -555,6 +567,7 @@ impl Relay {
         }
         self.drop_responses_to_ended_sessions(&mut update);
         self.slow_readers.update(&update);
+        let removed = update.delta.removed_sessions.clone();
         self.record.apply(update.delta);
         let detached = BTreeSet::from_iter(update.detached);
         self.detached_sessions.clone_from(&detached);
@@ -567,6 +580,7 @@ impl Relay {
         {
             self.deliver_batch(batch, &detached).await;
         }
+        self.record_forwarded_routes(&removed);
 
         let is_acked = |pending: &UnackedRequest| Some(pending.request.request_id.number) <= update.acked_up_to;
         while self.unacked.front().is_some_and(is_acked)
@@ -574,6 +588,18 @@ impl Relay {
         {
             if let Some(ack_guard) = acked.ack_guard {
                 ack_guard.settle();
+            }
+        }
+    }
+
+    /// Remembers the `removed` sessions whose last stanzas may not have reached them yet.
+    fn record_forwarded_routes(&mut self, removed: &[Jid]) {
+        let local_node = self.cx.node();
+        for session in removed {
+            let is_forwarded = self.cx.session_node(session).is_some_and(|node| node != local_node)
+                && !self.ended_sessions.contains(session);
+            if is_forwarded || self.arrivals.contains(session) && !is_remote(&self.cx, session) {
+                self.forwarded_routes.record(session, local_node);
             }
         }
     }

@@ -62,9 +62,9 @@ use crate::{
 use demotions::Demotions;
 use durable_occupants::MissedDeliveries;
 use pending::PendingMessages;
-use recent_routes::RecentRoutes;
 use takeover::Takeover;
 
+pub(crate) use recent_routes::RecentRoutes;
 pub(crate) use requests::no_such_room;
 pub(crate) use resync::RoomResync;
 

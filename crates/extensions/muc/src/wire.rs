@@ -114,6 +114,9 @@ pub(crate) struct Report {
     pub(crate) is_last_part: bool,
     /// Number of the first request that the relay resends after the report.
     pub(crate) oldest_unacked: Option<i64>,
+    /// Sessions that have left the room while the relay may still be forwarding their stanzas.
+    #[serde(with = "jids")]
+    pub(crate) forwarded_sessions: Vec<Jid>,
 }
 
 /// Record changes and stanzas that the owner node sends to a relay.

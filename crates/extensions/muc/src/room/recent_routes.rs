@@ -3,6 +3,8 @@
 //! A relay routes by full JID, so its stanzas can reach a session on another node, even a successor of the one that
 //! joined. While the JID is in the room, a [move](crate::session_transfer) orders the two relays. The room briefly
 //! remembers the last relay of a JID that has left, so that a join through another node can wait in the same way.
+//!
+//! A relay that was forwarding to such a JID also remembers it, and reports it to the next owner.
 
 use std::{collections::VecDeque, time::Duration};
 
@@ -23,7 +25,7 @@ const MAX_ROUTES: usize = 1000;
 
 /// The last nodes to serve the sessions that have recently moved or left, oldest first.
 #[derive(Default)]
-pub(super) struct RecentRoutes(VecDeque<Route>);
+pub(crate) struct RecentRoutes(VecDeque<Route>);
 
 struct Route {
     session: Jid,
@@ -32,7 +34,7 @@ struct Route {
 }
 
 impl RecentRoutes {
-    fn record(&mut self, session: &Jid, node: u64) {
+    pub(crate) fn record(&mut self, session: &Jid, node: u64) {
         let now = Instant::now();
         while self.0.len() >= MAX_ROUTES || self.0.front().is_some_and(|route| route.expires_at <= now) {
             self.0.pop_front();
@@ -49,7 +51,15 @@ impl RecentRoutes {
         (route.expires_at > Instant::now()).then_some(route.node)
     }
 
-    pub(super) fn forget(&mut self, session: &Jid) {
+    /// Returns the sessions whose routes have not expired, newest first.
+    pub(crate) fn sessions(&self) -> impl Iterator<Item = &Jid> {
+        let routes = self.0.iter().rev();
+        routes
+            .take_while(|route| route.expires_at > Instant::now())
+            .map(|route| &route.session)
+    }
+
+    pub(crate) fn forget(&mut self, session: &Jid) {
         self.0.retain(|route| route.session != *session);
     }
 }

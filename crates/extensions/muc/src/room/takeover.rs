@@ -74,6 +74,7 @@ impl Room {
             delta,
             is_last_part,
             oldest_unacked,
+            forwarded_sessions,
         } = report;
         let Some(takeover) = &mut self.takeover else {
             let record = self.late_reports.entry(node).or_default();
@@ -83,6 +84,9 @@ impl Room {
             }
             return;
         };
+        for session in &forwarded_sessions {
+            self.recent_routes.record(session, node);
+        }
         takeover.records.entry(node).or_default().apply(delta);
         if is_last_part {
             // If earlier requests arrived before this task started, wait for the relay to resend them all. Acks are
