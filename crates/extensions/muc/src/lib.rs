@@ -66,6 +66,7 @@ mod shared_map;
 mod slow_readers;
 mod state;
 mod trust_level;
+mod unanswered_joins;
 mod unloaded;
 mod visit_log;
 mod wire;

@@ -36,6 +36,7 @@ use crate::{
     session_transfer::{ARRIVAL_TIMEOUT, ArrivalBuffers, confirm_delivery, departure},
     slow_readers::{self, SlowReaders},
     trust_level::is_limited_by_domain,
+    unanswered_joins::UnansweredJoins,
     wire::{Delivery, Payload, Report, Request, SessionMove, SessionRecord, Update},
 };
 
@@ -75,6 +76,7 @@ pub(crate) struct Relay {
     backpressure: Backpressure,
     slow_readers: SlowReaders,
     dropped_sessions: DroppedSessions,
+    unanswered_joins: UnansweredJoins,
     arrivals: ArrivalBuffers,
     /// See [`Report::forwarded_sessions`].
     forwarded_routes: RecentRoutes,
@@ -126,6 +128,7 @@ impl Relay {
             backpressure: Backpressure::new(Instant::now()),
             slow_readers: SlowReaders::default(),
             dropped_sessions: DroppedSessions::default(),
+            unanswered_joins: UnansweredJoins::default(),
             arrivals: ArrivalBuffers::default(),
             forwarded_routes: RecentRoutes::default(),
             handover_guard: None,
@@ -144,9 +147,16 @@ impl Relay {
             for removal in self.dropped_sessions.take_overdue(&self.cx) {
                 Box::pin(self.cx.send(removal)).await;
             }
+            for (session, error) in self.unanswered_joins.take_overdue(&self.cx, &self.room) {
+                if self.record.sessions.contains_key(&session) {
+                    Box::pin(self.request_removal(session)).await;
+                } else {
+                    Box::pin(self.cx.send(error.to(session))).await;
+                }
+            }
             let lookup_at = self.next_lookup.as_ref().map(|(at, _)| *at);
             let wake_at = lookup_at
-                .or_else(|| self.dropped_sessions.next_deadline())
+                .or_else(|| self.next_deadline())
                 .unwrap_or_else(|| Instant::now() + IDLE_TIMEOUT);
             match timeout_at(wake_at, self.events.recv()).await {
                 Ok(Some(queued)) => {
@@ -163,6 +173,14 @@ impl Relay {
                 Err(_) => self.unacked.shrink_to_fit(),
             }
         }
+    }
+
+    fn next_deadline(&self) -> Option<Instant> {
+        let deadlines = [
+            self.dropped_sessions.next_deadline(),
+            self.unanswered_joins.next_deadline(),
+        ];
+        deadlines.into_iter().flatten().min()
     }
 
     /// Removes sessions from the room that are in the record but do not exist on this node, or have not joined the
@@ -200,7 +218,7 @@ impl Relay {
 
     /// Returns whether the relay needs no owner and has nothing to remember.
     fn is_idle(&self) -> bool {
-        self.is_unused() && self.forwarded_routes.sessions().next().is_none()
+        self.is_unused() && self.next_deadline().is_none() && self.forwarded_routes.sessions().next().is_none()
     }
 
     fn is_unused(&self) -> bool {
@@ -284,6 +302,7 @@ impl Relay {
             departure_guard,
         } = incoming;
         self.check_node_id();
+        self.unanswered_joins.on_request(&stanza);
 
         let receipt = self.cx.storage().log().next_id();
         let number = receipt.raw();
@@ -586,6 +605,8 @@ impl Relay {
         while self.unacked.front().is_some_and(is_acked)
             && let Some(acked) = self.unacked.pop_front()
         {
+            self.unanswered_joins
+                .on_ack(&self.cx, &acked.request.stanza, &self.record, &update.deliveries);
             if let Some(ack_guard) = acked.ack_guard {
                 ack_guard.settle();
             }

@@ -42,7 +42,7 @@ use crate::{
     rate_limits::RateLimiters,
     relay_registry::{RelayEvent, Relays},
     room::RoomResync,
-    session_transfer::{confirm_when_queued, expected_nick, is_arrival},
+    session_transfer::{confirm_when_queued, expected_nick, is_arrival, is_joining},
     settings::LiveSettings,
     trust_level::is_limited_by_domain,
     unloaded,
@@ -478,7 +478,7 @@ impl Service for Rooms {
         if is_join {
             self.check_room_limit(cx, &flow.stanza)?;
         }
-        let starts_room = is_join || expected_nick(&flow.stanza).is_some();
+        let starts_room = is_join || is_joining(&flow.stanza) || expected_nick(&flow.stanza).is_some();
         if !is_running && !starts_room && unloaded::handle(cx, shared, &room, &flow.stanza).await {
             return Ok(());
         }

@@ -47,6 +47,7 @@ const MAX_EARLY_CONFIRMATIONS: usize = 1000;
 const NS: &str = "urn:hearth:room";
 const PERSISTED_MARKER: &str = "recorded";
 const OCCUPANT_MARKER: &str = "occupant";
+const JOINING_MARKER: &str = "joining";
 const BOUND_MARKER: &str = "bound";
 const DEPARTURE_MARKER: &str = "departing";
 
@@ -61,15 +62,17 @@ impl Rooms {
 
     /// Notifies a session's rooms that it has moved to this node.
     pub(crate) async fn announce_arrival(&self, cx: &Context, session: &Session) {
-        let mut confirmed = session.joined_rooms();
+        let mut tracked = session.joined_rooms();
         // A session that was restored from the database rejoins its rooms by itself.
-        confirmed.retain(|joined| joined.standing == JoinState::Occupant && !session.is_hibernating());
+        tracked.retain(|joined| joined.standing != JoinState::Dropped && !session.is_hibernating());
         for room in self.joined_rooms(session) {
-            let joined = confirmed
+            let joined = tracked
                 .iter()
                 .find(|joined| joined.occupant.bare_str() == room.as_str());
             let mut stanza = session_arrival(session, room);
-            if let Some(nick) = joined.and_then(|joined| joined.occupant.resource()) {
+            if joined.is_some_and(|joined| joined.standing == JoinState::Entering) {
+                stanza = stanza.child(&Element::new(JOINING_MARKER, NS));
+            } else if let Some(nick) = joined.and_then(|joined| joined.occupant.resource()) {
                 stanza = stanza.child(&Element::new(OCCUPANT_MARKER, NS).attr("nick", nick));
             }
             cx.send(stanza).await;
@@ -99,6 +102,11 @@ pub(crate) fn bind_time(stanza: &Stanza) -> Option<i64> {
         return None;
     }
     stanza.find(BOUND_MARKER, NS)?.to_element().get("at")?.parse().ok()
+}
+
+/// Returns whether `stanza` is the [arrival](is_arrival) of a session whose join is unconfirmed.
+pub(crate) fn is_joining(stanza: &Stanza) -> bool {
+    is_arrival(stanza) && stanza.has(JOINING_MARKER, NS)
 }
 
 /// Returns the nickname under which the sender of an [arrival](is_arrival) believes it is in the room.
