@@ -214,6 +214,21 @@ async fn moving_session_does_not_inherit_the_position_of_its_predecessor() {
     assert!(!received.contains("<body>"), "{received}");
 }
 
+#[tokio::test]
+async fn join_lost_with_previous_node_is_answered() {
+    let Coven { cluster, .. } = Coven::open().await;
+    let mut dave = cluster.harness(3).online(&full_jid("dave")).await;
+    cluster.settle().await;
+    cluster.cut(3, 1);
+    dave.sends(&join(&format!("{ROOM}/dave"))).await;
+    let mut dave = cluster.resume(&dave, 3, 2).await;
+    cluster.kill(3).await;
+    cluster.settle().await;
+
+    let received = received_after_timeouts(&cluster, &mut dave).await;
+    assert_eq!(received.matches("<remote-server-timeout").count(), 1, "{received}");
+}
+
 /// Lets the relays' timeouts expire, and returns everything that the client has received.
 async fn received_after_timeouts(cluster: &ClusterHarness, client: &mut Client) -> String {
     time::pause();
