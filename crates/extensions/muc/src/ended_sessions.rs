@@ -65,6 +65,16 @@ pub(crate) fn ended_sender<'a>(cx: &Context, stanza: &'a Stanza) -> Option<&'a J
     (!is_live).then_some(sender)
 }
 
+/// Returns the node and bind time (Unix milliseconds) of the session that now has the departing sender's full JID.
+pub(crate) fn locate_leaver(cx: &Context, stanza: &Stanza) -> Option<(u64, i64)> {
+    if stanza.kind != Kind::Presence(PresenceType::Unavailable) {
+        return None;
+    }
+    let sender = stanza.from.as_ref()?;
+    let entry = cx.resources(sender).into_iter().find(|entry| entry.jid == *sender)?;
+    Some((entry.node, entry.bound_at.as_millisecond()))
+}
+
 /// Returns whether `stanza` is only of use to the session that joined. Private messages and IQs must instead be
 /// delivered or bounced.
 pub(crate) fn is_room_traffic(stanza: &Stanza) -> bool {

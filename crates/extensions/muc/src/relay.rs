@@ -25,7 +25,7 @@ use crate::{
     backpressure::Backpressure,
     dropped_sessions::{DroppedSessions, has_joined},
     durable_occupancy::{ADOPTION_TIMEOUT, is_remote},
-    ended_sessions::{DepartureGuard, EndedSessions, ended_sender, is_room_traffic},
+    ended_sessions::{DepartureGuard, EndedSessions, ended_sender, is_room_traffic, locate_leaver},
     message_log::RequestId,
     ownership::RoomClaimOutcome,
     queues::Reservation,
@@ -299,16 +299,22 @@ impl Relay {
             reservation,
             screened_recipients,
             identity,
-            departure_guard,
+            mut departure_guard,
+            bound_at,
         } = incoming;
         self.check_node_id();
         self.unanswered_joins.on_request(&stanza);
 
         let receipt = self.cx.storage().log().next_id();
         let number = receipt.raw();
-        // A client that left the room may also have logged out while its departure was queued.
-        let departure_guard =
-            departure_guard.or_else(|| ended_sender(&self.cx, &stanza).map(|session| self.ended_sessions.add(session)));
+        // A client that left the room may also have logged out while its departure was queued. If it has only
+        // moved to another node, it still expects the confirmation.
+        if departure_guard.is_none()
+            && let Some(session) = ended_sender(&self.cx, &stanza)
+            && locate_leaver(&self.cx, &stanza).is_none_or(|(node, at)| node == self.cx.node() || Some(at) != bound_at)
+        {
+            departure_guard = Some(self.ended_sessions.add(session));
+        }
         let is_session_end = departure_guard.is_some();
         if is_session_end && let Some(session) = &stanza.from {
             self.dropped_sessions.forget(session);

@@ -12,7 +12,7 @@ use storage::GroupAffiliations;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
 use crate::{
-    ended_sessions::{DepartureGuard, EndedSessions, ended_sender},
+    ended_sessions::{DepartureGuard, EndedSessions, ended_sender, locate_leaver},
     queues::{QueueBudget, Reservation},
     relay::Relay,
     service::Shared,
@@ -75,6 +75,8 @@ pub(crate) struct ClientStanza {
     pub(crate) identity: Option<MessageIdentity>,
     /// Set if the stanza is the departure of an ended session.
     pub(crate) departure_guard: Option<DepartureGuard>,
+    /// The sender's bind time in Unix milliseconds, if the stanza is the departure of a live session.
+    pub(crate) bound_at: Option<i64>,
 }
 
 impl ClientStanza {
@@ -87,6 +89,7 @@ impl ClientStanza {
             screened_recipients: Vec::new(),
             identity: None,
             departure_guard: None,
+            bound_at: None,
         }
     }
 }
@@ -125,8 +128,12 @@ impl Relays {
             screened_recipients: flow.screened_recipients().to_vec(),
             identity: flow.identity,
             departure_guard: None,
+            bound_at: None,
         };
         let ended = ended_sender(cx, &incoming.stanza);
+        if ended.is_none() {
+            incoming.bound_at = locate_leaver(cx, &incoming.stanza).map(|(_, bound_at)| bound_at);
+        }
 
         let mut relays = self.0.lock();
         let entry = get_or_start(&mut relays, cx, shared, room);
