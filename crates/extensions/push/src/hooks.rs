@@ -62,6 +62,10 @@ impl DeviceHooks for Devices {
         self.rooms.on_transferred_presence(router, session, presence);
     }
 
+    fn transfer_finished(&self, router: &Arc<Router>, session: &Arc<Session>) {
+        self.rooms.apply_transferred_removals(router, session);
+    }
+
     fn presence_admitted(&self, session: &Session, stanza: &Stanza) {
         self.rooms.track_room_viewers(session, stanza);
     }

@@ -59,6 +59,9 @@ pub trait DeviceHooks: Any + Send + Sync {
     /// already reflect.
     fn presence_transferred(&self, router: &Arc<Router>, session: &Arc<Session>, presence: &Stanza);
 
+    /// Called once the session's old node has stopped forwarding stanzas.
+    fn transfer_finished(&self, router: &Arc<Router>, session: &Arc<Session>);
+
     /// Called before presence is queued for the session.
     fn presence_admitted(&self, session: &Session, stanza: &Stanza);
 

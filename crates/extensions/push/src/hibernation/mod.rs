@@ -33,15 +33,18 @@ mod room_viewers;
 mod rooms;
 mod task;
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicBool, Ordering},
+use std::{
+    collections::BTreeMap,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
 };
 
 use base::limits::{Budget, Permit};
 use jiff::Timestamp;
 use parking_lot::Mutex;
-use protocol::Jid;
+use protocol::{Jid, Stanza};
 use router::{
     Accounts, ClusterState, Core, Delivery, DeviceState, JoinedRoom, Router, Session, SessionDirectory, SessionTable,
     Tracer,
@@ -116,6 +119,9 @@ struct HibernationState {
     /// Set if the stream is resumable and hibernation is enabled.
     stream: Option<Box<ResumableStream>>,
     rooms: JoinedRooms,
+    /// During a transfer, the rooms in which only the old node has seen the session as an occupant. Each maps to its
+    /// last forwarded self-presence, if that is a removal.
+    transferred_rooms: BTreeMap<Jid, Option<Stanza>>,
     /// Progress of delivering the buffered room messages to this session.
     replay: Replay,
     /// Whether the session has a record, or one is about to be written.

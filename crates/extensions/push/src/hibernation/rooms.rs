@@ -359,6 +359,7 @@ impl RoomTracker {
             && let Some(room) = state.rooms.find(from)
         {
             room.occupant_id = occupant_id(presence);
+            state.transferred_rooms.remove(&from.to_bare());
         }
         let is_first_attempt = state.rooms.find(from).is_some_and(|room| room.attempts == 0);
         let is_rejoin_response = (state.rooms.find(from)).is_some_and(|room| mem::take(&mut room.is_rejoin_pending));
@@ -389,10 +390,22 @@ impl RoomTracker {
         has_joined
     }
 
-    /// Completes a join whose confirmation reached the session's old node during a transfer. Other events are ignored,
+    /// Completes a join whose confirmation reached the session's old node during a transfer. Removals are deferred,
     /// because that node also forwards presence that it has already applied, such as the end of an earlier visit.
     pub(crate) fn on_transferred_presence(&self, router: &Arc<Router>, session: &Arc<Session>, presence: &Stanza) {
         let Some(from) = &presence.from else { return };
+        if let Some(removal) = hibernation_state(session)
+            .lock()
+            .transferred_rooms
+            .get_mut(&from.to_bare())
+        {
+            match RoomEvent::from_presence(presence) {
+                Some(RoomEvent::Left | RoomEvent::Dropped) => *removal = Some(presence.clone()),
+                Some(RoomEvent::Joined | RoomEvent::Created) => *removal = None,
+                Some(RoomEvent::Rejected) | None => {}
+            }
+        }
+
         let join_state = hibernation_state(session)
             .lock()
             .rooms
@@ -400,6 +413,14 @@ impl RoomTracker {
             .map(|room| room.standing);
         if join_state == Some(JoinState::Entering) && presence.kind == Kind::Presence(PresenceType::Available) {
             self.on_room_presence(router, session, presence);
+        }
+    }
+
+    /// Applies the forwarded removals that no later join has superseded.
+    pub(crate) fn apply_transferred_removals(&self, router: &Arc<Router>, session: &Arc<Session>) {
+        let rooms = mem::take(&mut hibernation_state(session).lock().transferred_rooms);
+        for removal in rooms.into_values().flatten() {
+            self.on_room_presence(router, session, &removal);
         }
     }
 
@@ -418,6 +439,9 @@ impl RoomTracker {
 
     /// Restores the rooms of a session that has moved to this node.
     pub(crate) fn adopt_rooms(&self, session: &Session, rooms: Vec<JoinedRoom>) {
+        let occupied = rooms.iter().filter(|room| room.standing == JoinState::Occupant);
+        hibernation_state(session).lock().transferred_rooms =
+            occupied.map(|room| (room.occupant.to_bare(), None)).collect();
         restore_rooms(session, JoinedRooms(rooms));
     }
 }

@@ -365,6 +365,7 @@ impl SessionTransfers {
         let Some(session) = self.incoming.take(generation, is_intact) else {
             return;
         };
+        self.device_hooks.transfer_finished(router, &session);
         session.inbox.release_direct();
         session.inbox.notify();
         self.forward_queued(router, &session, false);
