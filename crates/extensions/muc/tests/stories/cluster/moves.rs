@@ -229,6 +229,37 @@ async fn join_lost_with_previous_node_is_answered() {
     assert_eq!(received.matches("<remote-server-timeout").count(), 1, "{received}");
 }
 
+#[tokio::test]
+async fn removal_forwarded_by_previous_node_is_tracked_unless_superseded() {
+    let to = full_jid("carol");
+    let self_presence = |kind: &str, status: &str| {
+        format!(
+            "<presence {kind} from='{ROOM}/carol' to='{to}'><x xmlns='http://jabber.org/protocol/muc#user'>\
+             <status code='110'/>{status}</x></presence>"
+        )
+    };
+    let joined = self_presence("", "");
+    let kicked = self_presence("type='unavailable'", "<status code='307'/>");
+    let dropped = self_presence("type='unavailable'", "<status code='333'/>");
+    for (forwarded, expected) in [
+        ([&joined, &kicked], None),
+        ([&joined, &dropped], Some(JoinState::Dropped)),
+        ([&kicked, &joined], Some(JoinState::Occupant)),
+    ] {
+        let Coven { cluster, carol, .. } = Coven::open().await;
+        cluster.cut(1, 3);
+        let cx = cluster.harness(1).router.context();
+        for xml in forwarded {
+            cx.send(Stanza::parse(xml.as_bytes()).expect("valid stanza")).await;
+        }
+
+        let carol = cluster.resume(&carol, 3, 2).await;
+        cluster.heal(1, 3);
+        cluster.settle().await;
+        assert_eq!(carol.session.joined_rooms().first().map(|room| room.standing), expected);
+    }
+}
+
 /// Lets the relays' timeouts expire, and returns everything that the client has received.
 async fn received_after_timeouts(cluster: &ClusterHarness, client: &mut Client) -> String {
     time::pause();
