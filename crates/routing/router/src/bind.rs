@@ -10,9 +10,7 @@ use protocol::{Condition, Jid, StanzaError, StreamCondition, StreamError};
 use storage::{Clock, SessionData, SystemClock};
 use tokio::time::timeout;
 
-use crate::{
-    Account, ClientInfo, InboxEntry, Router, Session, SessionEntry, hosts::host_gone, session_directory::InsertError,
-};
+use crate::{Account, ClientInfo, Router, Session, SessionEntry, hosts::host_gone, session_directory::InsertError};
 
 /// Determines what happens when a client binds a resource that is already in use.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -278,9 +276,7 @@ impl Drop for Binding<'_> {
         let peers = router.cluster_state().peers();
         let withdrawal = is_published.then(|| peers.withdraw(session.jid.clone(), session.generation));
         // Stanzas for the full JID may have arrived already.
-        let mut queued = session.inbox.close_and_take();
-        // A session that won the full JID gets its own carbons, and rerouted ones would arrive out of order.
-        queued.retain(|entry| !matches!(entry, InboxEntry::Stanza(delivery) if delivery.is_sequenced_carbon));
+        let queued = session.inbox.close_and_take();
         if withdrawal.is_none() && queued.is_empty() {
             return;
         }

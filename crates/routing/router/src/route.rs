@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
-use protocol::{Jid, Kind, MessageType, PresenceType, Stanza, StanzaError};
+use protocol::{Jid, Kind, MessageType, PresenceType, Stanza, StanzaError, xep::carbons::is_carbon};
 
 use crate::{
     InboxEntry, MessageIdentity, PipelinePoint, Router, RoutingState, Session, database_stanza_error, inbox,
@@ -191,8 +191,14 @@ impl Router {
         }
     }
 
-    /// Reroutes a stanza whose target session is gone.
+    /// Reroutes a stanza whose target session is gone. Carbons are dropped.
     pub(crate) async fn reroute(self: &Arc<Self>, stanza: Stanza, hops: u8) {
+        // Only a successor with the same full JID could receive a carbon. It may not have enabled carbons, and otherwise
+        // may already have newer ones.
+        if is_carbon(&stanza) {
+            return;
+        }
+
         base::metrics::CLUSTER_STANZAS_REROUTED.increment();
         self.route_with_hops(stanza, hops.min(MAX_HOPS)).await;
     }

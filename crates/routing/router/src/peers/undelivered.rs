@@ -28,7 +28,7 @@
 //! - A row is released as `GivenBack`, and replayed if it has no other holder.
 //! - An ack that did not reach the row's origin is applied locally instead (see `late_acks`). This comes first, so that
 //!   the replay cannot redeliver the row.
-//! - A stanza without a row is rerouted.
+//! - A stanza without a row is rerouted, unless it is a carbon.
 //! - A service message is handed back to its service.
 //!
 //! All other frames are dropped.
