@@ -121,7 +121,7 @@ impl Router {
     /// Returns `conflict` if another session has the same full JID. See also [`Self::bind`].
     pub async fn bind_adopted(self: &Arc<Self>, session: &Arc<Session>) -> Result<(), StanzaError> {
         // The device may have logged in on a peer while its record was being read. Reserving the full JID here would
-        // divert that session's messages until the cluster rejects the duplicate.
+        // divert that session's IQs until the cluster rejects the duplicate.
         if self.session_table.is_bound(&session.jid) {
             return Err(Condition::Conflict.into());
         }
@@ -219,6 +219,7 @@ impl<'a> Binding<'a> {
     async fn reserve(&mut self, max: usize) -> Result<Option<SessionData>, BindFailure> {
         let router = self.router;
         let session = &self.session;
+        session.set_tentative(true);
         match router.directory().insert(session, max) {
             Ok(()) => self.is_reserved = true,
             Err(InsertError::TooManySessions) => return Err(BindFailure::TooManySessions),
@@ -254,6 +255,7 @@ impl<'a> Binding<'a> {
                 Err(error) => BindFailure::Rejected(error),
             });
         }
+        session.set_tentative(false);
         Ok(data)
     }
 

@@ -88,6 +88,7 @@ impl CarbonRecipients {
             let bound_at = entry.bound_at.as_microsecond();
             sessions
                 .iter()
+                .filter(|session| !session.is_tentative())
                 .any(|session| session.jid == entry.jid && session.client.bound_at.as_microsecond() == bound_at)
         };
         let remote = entries.iter().filter(|entry| entry.has_carbons && !is_moving(entry));

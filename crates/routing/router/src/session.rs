@@ -92,6 +92,7 @@ pub struct Session {
     has_been_available: AtomicBool,
     is_interested: AtomicBool,
     has_carbons: AtomicBool,
+    is_tentative: AtomicBool,
     /// Number of attempts by other clients to bind this resource.
     conflicts: AtomicU32,
     /// Extra bytes to charge against the client's rate limit.
@@ -203,6 +204,7 @@ impl Session {
             has_been_available: AtomicBool::new(false),
             is_interested: AtomicBool::new(false),
             has_carbons: AtomicBool::new(false),
+            is_tentative: AtomicBool::new(false),
             conflicts: AtomicU32::new(0),
             cost: AtomicUsize::new(0),
             pause: AtomicU32::new(0),
@@ -358,6 +360,15 @@ impl Session {
         recipients.iter().for_each(|to| current.add(to));
         drop(current);
         self.flags.lock().extend(snapshot.flags.into_iter().map(Cow::Owned));
+    }
+
+    /// Returns whether the session is still binding its full JID, and may lose it to a session on a peer.
+    pub(crate) fn is_tentative(&self) -> bool {
+        self.is_tentative.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn set_tentative(&self, is_tentative: bool) {
+        self.is_tentative.store(is_tentative, Ordering::Release);
     }
 
     /// Counts another client's attempt to bind this resource, and returns the total so far.
