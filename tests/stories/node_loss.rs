@@ -178,8 +178,8 @@ impl Streams for AbandonedStreams {
         Box::pin(std::future::ready(DetachResult::Unknown))
     }
 
-    fn is_awaited(&self, _request: &[u8]) -> bool {
-        false
+    fn awaited_for(&self, _request: &[u8]) -> Option<Duration> {
+        None
     }
 }
 

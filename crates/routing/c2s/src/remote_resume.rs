@@ -71,12 +71,15 @@ struct StreamCounters {
 }
 
 /// Counts the local connections that are waiting for each encoded [`ResumeRequest`]. A connection has at most one.
+/// Also records when each request was last sent.
 #[derive(Default)]
-pub(crate) struct AwaitedRequests(Mutex<HashMap<Vec<u8>, usize>>);
+pub(crate) struct AwaitedRequests(Mutex<HashMap<Vec<u8>, (usize, Instant)>>);
 
 impl AwaitedRequests {
     fn insert(&self, request: Vec<u8>) -> AwaitedGuard<'_> {
-        *self.0.lock().entry(request.clone()).or_default() += 1;
+        let mut requests = self.0.lock();
+        let count = requests.get(&request).map_or(0, |(count, _)| *count);
+        requests.insert(request.clone(), (count + 1, Instant::now()));
         AwaitedGuard {
             requests: self,
             request,
@@ -93,8 +96,8 @@ struct AwaitedGuard<'a> {
 impl Drop for AwaitedGuard<'_> {
     fn drop(&mut self) {
         let mut requests = self.requests.0.lock();
-        if let Some((request, count @ 2..)) = requests.remove_entry(&self.request) {
-            requests.insert(request, count - 1);
+        if let Some((request, (count @ 2.., sent_at))) = requests.remove_entry(&self.request) {
+            requests.insert(request, (count - 1, sent_at));
         }
     }
 }
@@ -207,8 +210,18 @@ impl Streams for Server {
         resumption.is_some_and(|resumption| resumption.session.stats.is_connected())
     }
 
-    fn is_awaited(&self, request: &[u8]) -> bool {
-        self.resumptions.awaited.0.lock().contains_key(request)
+    fn awaited_for(&self, request: &[u8]) -> Option<Duration> {
+        let requests = self.resumptions.awaited.0.lock();
+        requests.get(request).map(|(_, sent_at)| sent_at.elapsed())
+    }
+
+    fn add_delay(&self, request: Bytes, delay: Duration) -> Bytes {
+        let Ok(mut decoded) = postcard::from_bytes::<ResumeRequest<'_>>(&request) else {
+            return request;
+        };
+        let delay_millis = u64::try_from(delay.as_millis()).unwrap_or(u64::MAX);
+        decoded.age_millis = decoded.age_millis.saturating_add(delay_millis);
+        encode(&decoded).into()
     }
 }
 

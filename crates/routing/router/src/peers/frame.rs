@@ -200,7 +200,7 @@ base::rpc::requests! {
     "router.displace": Displace => DisplaceReply;
     "router.rows-in-flight": RowsInFlight => InFlightReply;
     "router.flush-notice": RequestFlushNotice => bool;
-    "router.confirm-resume": ConfirmResume => bool;
+    "router.confirm-resume": ConfirmResume => Option<u64>;
     "router.take-session": TakeSession => TransferReply;
     "router.take-sleeping": OfferHibernated => bool;
     "router.flush-log": FlushLog => FlushStatus;
@@ -230,7 +230,8 @@ pub(crate) struct RowsInFlight {
 #[derive(Serialize, Deserialize)]
 pub(crate) struct RequestFlushNotice(pub(crate) SessionEntry);
 
-/// Queries whether a client is still waiting for the outcome of the [`TakeSession`] request with this payload.
+/// Queries whether a client is still waiting for the outcome of the [`TakeSession`] request with this payload. If so,
+/// the response is the request's age in milliseconds.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct ConfirmResume(pub(crate) Bytes);
 

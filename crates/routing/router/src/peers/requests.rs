@@ -46,10 +46,9 @@ pub(crate) fn register_rpc(router: &Arc<Router>) {
         router.transfers.on_flush_notice_requested(&entry)
     });
     handlers.register_weak(router, |router, _, ConfirmResume(request)| async move {
-        router
-            .transfers
-            .streams()
-            .is_some_and(|streams| streams.is_awaited(&request))
+        let streams = router.transfers.streams();
+        let age = streams.and_then(|streams| streams.awaited_for(&request));
+        age.and_then(|age| u64::try_from(age.as_millis()).ok())
     });
     handlers.register_weak(router, |router, node, TakeSession(request)| async move {
         router.transfers.on_take_session(&router, node, request).await

@@ -40,7 +40,7 @@
 //! could cover. Likewise, a client's stanza is processed twice if the old node fails between processing and
 //! acknowledging it.
 
-use std::{collections::VecDeque, sync::Arc};
+use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -64,9 +64,14 @@ pub trait Streams: Send + Sync + 'static {
         false
     }
 
-    /// Returns whether a local client is still waiting for the outcome of a request that this node has sent.
-    fn is_awaited(&self, _request: &[u8]) -> bool {
-        true
+    /// Returns how long a local client has been waiting for a request that this node has sent, or `None` if it gave up.
+    fn awaited_for(&self, _request: &[u8]) -> Option<Duration> {
+        Some(Duration::ZERO)
+    }
+
+    /// Updates a peer's request to reflect that it was encoded at least `delay` ago.
+    fn add_delay(&self, request: Bytes, _delay: Duration) -> Bytes {
+        request
     }
 }
 

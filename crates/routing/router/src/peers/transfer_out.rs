@@ -11,6 +11,7 @@ use std::{
 use bytes::Bytes;
 use parking_lot::Mutex;
 use protocol::{Jid, StreamCondition, StreamError};
+use tokio::time::Instant;
 
 use super::{
     SessionEntry,
@@ -140,7 +141,7 @@ impl SessionTransfers {
     }
 
     /// Handles a request from a peer whose client is resuming a stream that may be on this node.
-    pub(super) async fn on_take_session(&self, router: &Arc<Router>, node: u64, request: Bytes) -> TransferReply {
+    pub(super) async fn on_take_session(&self, router: &Arc<Router>, node: u64, mut request: Bytes) -> TransferReply {
         if !self.cluster_state.is_active() {
             return TransferReply::Unknown;
         }
@@ -150,13 +151,18 @@ impl SessionTransfers {
         let _pending = Arc::clone(&self.outgoing.pending_responses);
         // The request may have been delayed for so long that its client has given up and resumed the stream here.
         if streams.is_connected(&request) {
+            let received_at = Instant::now();
             let peers = self.cluster_state.peers();
             let responses = peers
                 .call(vec![node], &ConfirmResume(request.clone()), CONFIRM_TIMEOUT)
                 .await;
-            if !matches!(responses.first(), Some((_, Ok(true)))) {
+            let Some((_, Ok(Some(age_millis)))) = responses.first() else {
                 return TransferReply::Unknown;
-            }
+            };
+            // Either the request or its confirmation may have stalled. Both measurements are lower bounds, so the
+            // client's newest attempt is never mistaken for an older one.
+            let delay = Duration::from_millis(*age_millis).max(received_at.elapsed());
+            request = streams.add_delay(request, delay);
         }
 
         match streams.detach(request).await {
