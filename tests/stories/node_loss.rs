@@ -202,6 +202,38 @@ async fn abandoned_resume_request_does_not_take_stream_from_newer_connection() {
     assert_eq!(juliet.bodies(1).await, [1]);
 }
 
+/// The streams of a node whose requests spend an hour in transit.
+struct DelayedStreams;
+
+impl Streams for DelayedStreams {
+    fn detach(&self, _request: Bytes) -> BoxFuture<DetachResult> {
+        Box::pin(std::future::ready(DetachResult::Unknown))
+    }
+
+    fn awaited_for(&self, _request: &[u8]) -> Option<Duration> {
+        Some(Duration::from_secs(60 * 60))
+    }
+}
+
+#[tokio::test]
+async fn delayed_resume_request_does_not_take_stream_from_newer_connection() {
+    let servers = ServerCluster::open(2).await;
+    let [juliet, mut romeo, _nurse] = three_users(&servers, 1, 1).await;
+    let lost = juliet.drop_connection();
+    let mut juliet = lost.clone().resume(servers.server(1)).await;
+
+    let delayed: Arc<dyn Streams> = Arc::new(DelayedStreams);
+    servers
+        .server(2)
+        .router
+        .transfers()
+        .set_streams(Arc::downgrade(&delayed));
+    let (reply, _wire) = lost.request_resume(servers.server(2), &lost.jid).await;
+    assert_eq!(condition(&reply), "conflict");
+    romeo.send_numbered(&juliet.jid, [1]).await;
+    assert_eq!(juliet.bodies(1).await, [1]);
+}
+
 /// Delays every stream detach by `DETACH_DELAY`.
 struct SlowStreams(Arc<c2s::Server>);
 
