@@ -111,3 +111,18 @@ async fn transfer_waits_until_slow_peer_flushes_or_is_gone() {
         assert!(new_node.wait_until_complete(&moved.session).await, "{outcome}");
     }
 }
+
+#[tokio::test]
+async fn carbon_from_failed_transfer_does_not_reach_next_session() {
+    let (cluster, _romeo, juliet) = romeo_and_juliet(3).await;
+    juliet.session.set_carbons(true);
+    let mut desk = cluster.harness(2).client("juliet@localhost/desk").await;
+    desk.sends("<message type='chat' id='1' to='romeo@localhost'><body>hi</body></message>")
+        .await;
+    cluster.settle().await;
+
+    cluster.resume_unsettled(&juliet, 2, 3).await.leaves().await;
+    let mut successor = cluster.harness(3).client("juliet@localhost/balcony").await;
+    cluster.settle().await;
+    successor.receives_nothing();
+}
