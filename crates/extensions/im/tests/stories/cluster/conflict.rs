@@ -13,7 +13,7 @@ use protocol::{Condition, StreamCondition};
 use router::{ClientInfo, ConflictPolicy, InboxEvent, Router, Session};
 use testkit::{test_cluster::ClusterHarness, test_router::jid};
 
-use crate::cluster::offline::ids;
+use crate::cluster::offline::{ids, with_remote_sequencer};
 
 const FULL: &str = "romeo@localhost/orchard";
 
@@ -235,6 +235,27 @@ async fn message_for_canceled_login_goes_to_next_session() {
     romeo.sends("<presence/>").await;
     cluster.settle().await;
     assert_eq!(ids(&mut romeo), ["1"]);
+}
+
+#[tokio::test]
+async fn pending_bind_does_not_divert_messages_from_session_on_peer() {
+    let (cluster, mut romeo, mut juliet) = with_remote_sequencer(2).await;
+    let harness = cluster.harness(1);
+    let account = harness.account("juliet@localhost").await;
+    let full = juliet.session.jid.clone();
+    let router = harness.router.clone();
+    cluster.fail_session_publications(1, u32::MAX);
+    let bind = tokio::spawn(async move { router.bind(&account, full, client_info(), ConflictPolicy::Reject).await });
+    while harness.router.directory().find(&juliet.session.jid).is_none() {
+        tokio::task::yield_now().await;
+    }
+
+    romeo
+        .sends("<message type='chat' id='1' to='juliet@localhost/balcony'><body>hi</body></message>")
+        .await;
+    cluster.settle().await;
+    assert_eq!(ids(&mut juliet), ["1"]);
+    bind.abort();
 }
 
 #[tokio::test]
