@@ -12,7 +12,7 @@ use crate::{
     node::Node,
     owner::{Owner, RosterOwner},
     permissions::{Action, Roster as _},
-    resync::PendingCommit,
+    resync::{PendingCommit, sync_audience},
     strangers::StrangerRateLimiters,
 };
 
@@ -165,12 +165,12 @@ impl RequestContext<'_> {
         let mut pending = PendingCommit::new(self.cx, self.owner);
         self.map_db_err(tx.commit().await)?;
 
-        // A contact approved on another node may have read the last items just before this commit, so the fan-out needs
-        // a roster that is at least as recent.
+        // A contact who gained access on another node may have read the last items just before this commit, so the
+        // fan-out needs an audience that is at least as recent.
         if let Some(account) = &self.owner.account
-            && let Err(error) = account.sync_roster(self.cx.storage()).await
+            && let Err(error) = sync_audience(self.cx, account).await
         {
-            tracing::warn!(target: "pubsub", %error, "failed to refresh the roster; resending last items later");
+            tracing::warn!(target: "pubsub", %error, "failed to refresh the audience; resending last items later");
             return Ok(());
         }
         pending.confirm();

@@ -3,12 +3,14 @@
 use std::{
     collections::VecDeque,
     hash::{DefaultHasher, Hash, Hasher},
+    sync::Arc,
     time::Duration,
 };
 
 use parking_lot::Mutex;
 use protocol::Jid;
-use router::{Context, Gap};
+use router::{Account, Context, Gap, SharedGroupIndex, with_database_timeout};
+use storage::StorageError;
 
 use crate::owner::Owner;
 
@@ -59,17 +61,53 @@ async fn resync_audience(cx: Context, owner: Owner) {
     cx.wait_until_active().await;
 
     let Some(account) = &owner.account else { return };
-    while account
-        .sync_roster(cx.storage())
+    while sync_audience(&cx, account)
         .await
         .is_err_and(|error| error.is_transient())
     {
         tokio::time::sleep(RETRY_DELAY).await;
     }
     for watcher in cx.watchers(account).iter().chain([&account.jid]) {
-        for resource in cx.resources(watcher) {
-            cx.resync().gaps.add_by_jid(&cx, &resource.jid, Gap::LastItems);
+        resend_last_items(&cx, watcher);
+    }
+}
+
+/// Ensures that everyone whom the database lets see `account` is either in its cached audience or gets a resync.
+pub(crate) async fn sync_audience(cx: &Context, account: &Arc<Account>) -> Result<(), StorageError> {
+    if cx.is_standalone() {
+        return Ok(());
+    }
+    account.sync_roster(cx.storage()).await?;
+
+    let version = with_database_timeout(cx.storage().groups().version()).await?;
+    let index = cx.sharing();
+    if version != index.version() {
+        // A refresh waits for every feature to handle the change, which must not hold up a write.
+        cx.spawn(resync_new_watchers(cx.clone(), account.clone(), index));
+    }
+    Ok(())
+}
+
+/// Resends last items to those who see `account` through a shared group, but did not in the index `before`.
+async fn resync_new_watchers(cx: Context, account: Arc<Account>, before: Arc<SharedGroupIndex>) {
+    while cx
+        .router()
+        .refresh_shared_groups()
+        .await
+        .is_err_and(|error| error.is_transient())
+    {
+        tokio::time::sleep(RETRY_DELAY).await;
+    }
+    for watcher in cx.shared_watchers(&cx.sharing(), &account.jid) {
+        if !before.sees(watcher.as_str(), account.jid.as_str()) {
+            resend_last_items(&cx, &watcher);
         }
+    }
+}
+
+fn resend_last_items(cx: &Context, watcher: &Jid) {
+    for resource in cx.resources(watcher) {
+        cx.resync().gaps.add_by_jid(cx, &resource.jid, Gap::LastItems);
     }
 }
 

@@ -13,7 +13,7 @@ mod push_ledger;
 mod registrations;
 
 use std::{
-    collections::HashMap,
+    collections::{HashMap, HashSet},
     sync::{
         Arc,
         atomic::{AtomicBool, AtomicI64, AtomicU32, AtomicU64, AtomicUsize, Ordering},
@@ -234,8 +234,9 @@ impl Account {
         }
     }
 
-    /// Brings the cached roster up to date with the database, even if a peer's invalidation is still in transit. Costs
-    /// one query if nothing has changed, and none on a standalone node.
+    /// Brings the cached roster up to date with the database and drops lifted blocks, even if a peer's invalidation is
+    /// still in transit. If nothing has changed, this costs one query, or two if the account blocks anyone. It costs none
+    /// on a standalone node.
     ///
     /// # Errors
     /// Fails if the database is unavailable.
@@ -250,7 +251,7 @@ impl Account {
         let sync = async {
             let version = profile.contacts().version();
             let delta = storage.roster().changes_since(self.id, version).await?;
-            if delta != RosterDelta::Changes(Vec::new()) {
+            if delta != RosterDelta::Changes(Vec::new()) || self.has_lifted_block(profile, storage).await? {
                 self.invalidate_profile();
             }
             if self.is_fresh() {
@@ -260,6 +261,16 @@ impl Account {
             self.reload(profile, storage).await
         };
         with_database_timeout(Box::pin(sync)).await
+    }
+
+    /// Returns whether the cached blocklist has an entry that the database no longer has.
+    async fn has_lifted_block(&self, profile: &Profile, storage: &Storage) -> Result<bool, StorageError> {
+        let cached = profile.blocked.load_full();
+        if cached.jids.is_empty() {
+            return Ok(false);
+        }
+        let stored: HashSet<String> = storage.blocking().list(self.id).await?.into_iter().collect();
+        Ok(cached.jids.iter().any(|jid| !stored.contains(jid.as_str())))
     }
 
     fn is_backing_off(&self, storage: &Storage) -> bool {
