@@ -5,6 +5,7 @@ mod privacy_lists;
 use std::{
     collections::{BTreeSet, HashSet},
     sync::Arc,
+    time::Duration,
 };
 
 use antispam::Antispam;
@@ -114,9 +115,7 @@ impl Feature for Blocking {
 
         let mut unblocked = cx.watched_jids(account);
         unblocked.retain(|contact| before.blocked().matches(contact));
-        for session in available_sessions(cx, &account.jid) {
-            fetch_presence(cx, &session, &unblocked).await;
-        }
+        catch_up(cx, account, &unblocked).await;
     }
 
     fn gaps_for(&self, notice: &Stanza) -> Vec<Gap> {
@@ -162,9 +161,20 @@ impl Feature for Blocking {
         contacts.retain(|contact| {
             unblocks_all || unblocked_jids.contains(contact) || unblocked_jids.contains(&contact.to_domain())
         });
-        for session in available_sessions(cx, &account.jid) {
-            fetch_presence(cx, &session, &contacts).await;
-        }
+        catch_up(cx, account, &contacts).await;
+    }
+}
+
+/// Sends local sessions the state of contacts who were unblocked on a peer. This node kept rejecting their PEP
+/// notifications until it learned of the change.
+async fn catch_up(cx: &Context, account: &Account, unblocked: &HashSet<Jid>) {
+    if unblocked.is_empty() {
+        return;
+    }
+    for session in available_sessions(cx, &account.jid) {
+        fetch_presence(cx, &session, unblocked).await;
+        let gap = Gap::recent_items(cx, Duration::ZERO);
+        cx.resync().gaps.add(&session.jid, account.id, [gap]);
     }
 }
 
