@@ -1,7 +1,10 @@
 //! PubSub in a cluster, where each cluster node notifies its own clients.
 
 use protocol::{ns, xep::avatar::Avatar};
-use testkit::{pep_interests::announce_interests, test_cluster::ClusterHarness, test_router::Client};
+use storage::ShownTo;
+use testkit::{
+    groups::TestGroup, pep_interests::announce_interests, test_cluster::ClusterHarness, test_router::Client,
+};
 
 const MOOD: &str = "http://jabber.org/protocol/mood";
 const JULIET_BARE: &str = "juliet@localhost";
@@ -85,6 +88,59 @@ async fn new_contact_on_peer_receives_last_items() {
         .iter()
         .filter(|xml| xml.contains("<event ") && xml.contains("<delay "));
     assert_eq!(notices.count(), 1, "{received:#?}");
+}
+
+/// Runs every node's resync, and returns whether the client has received an item.
+async fn has_item_after_resync(cluster: &ClusterHarness, client: &mut Client) -> bool {
+    cluster.settle().await;
+    for harness in cluster.harnesses() {
+        let cx = harness.router.context();
+        cx.resync().run(&cx).await.expect("resync failed");
+        cluster.settle().await;
+    }
+    std::iter::from_fn(|| client.next_stanza()).any(|stanza| stanza.to_xml().contains("<event "))
+}
+
+#[tokio::test]
+async fn item_published_during_unblock_on_peer_reaches_contact() {
+    for (user, contact, stale_node) in [("juliet", "romeo", 1), ("romeo", "juliet", 2)] {
+        let cluster = ClusterHarness::open(3).await;
+        cluster.harness(1).make_contacts(JULIET_BARE, "romeo@localhost").await;
+        let mut juliet = interested_client(&cluster, 1, "juliet@localhost/balcony", &[]).await;
+        let mut romeo = interested_client(&cluster, 2, "romeo@localhost/orchard", &[MOOD]).await;
+        let mut phone = interested_client(&cluster, 3, &format!("{user}@localhost/phone"), &[]).await;
+        let change = |name: &str| {
+            let item = format!("<item jid='{contact}@localhost'/>");
+            format!("<iq type='set' id='b'><{name} xmlns='urn:xmpp:blocking'>{item}</{name}></iq>")
+        };
+        phone.sends(&change("block")).await;
+        assert!(!has_item_after_resync(&cluster, &mut romeo).await);
+
+        cluster.cut(3, stale_node);
+        phone.sends(&change("unblock")).await;
+        cluster.settle().await;
+        juliet.sends(&publish(JULIET_BARE, MOOD, "1")).await;
+        cluster.settle().await;
+        cluster.heal(3, stale_node);
+        assert!(has_item_after_resync(&cluster, &mut romeo).await, "{user} unblocked");
+    }
+}
+
+#[tokio::test]
+async fn item_published_during_group_change_reaches_new_member() {
+    let cluster = ClusterHarness::open(2).await;
+    let mut juliet = interested_client(&cluster, 1, "juliet@localhost/balcony", &[]).await;
+    let mut romeo = interested_client(&cluster, 2, "romeo@localhost/orchard", &[MOOD]).await;
+    let router = &cluster.harness(2).router;
+    let group = TestGroup::create(router, "localhost", "Lovers", ShownTo::Members, &[]).await;
+    group
+        .add(&[&juliet.session.account.jid, &romeo.session.account.jid])
+        .await;
+    router.refresh_shared_groups().await.expect("refresh failed");
+    assert!(!has_item_after_resync(&cluster, &mut romeo).await);
+
+    juliet.sends(&publish(JULIET_BARE, MOOD, "1")).await;
+    assert!(has_item_after_resync(&cluster, &mut romeo).await);
 }
 
 /// A service's PubSub nodes are shared across the cluster.
