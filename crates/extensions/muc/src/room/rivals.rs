@@ -5,7 +5,8 @@
 //! status 333 so that it rejoins.
 //!
 //! The room adopts one of the sessions. The others are *rivals*, which believe that they are in the room but have not
-//! been caught up. The router then ends all sessions but one, in any order.
+//! been caught up. The router then ends all sessions but one, in any order. A copy that was restored from the database
+//! may end without a departure.
 //!
 //! Only the current owner knows the rivals, so their relays mark their requests for the next one, and keep a
 //! [timeout](crate::dropped_sessions) as a fallback.
@@ -17,7 +18,7 @@ use crate::{
     durable_occupancy::is_remote,
     merge,
     notification::status,
-    session_transfer::is_arrival,
+    session_transfer::{is_arrival, marks_persisted},
     unloaded::is_join,
     wire::{Delivery, Request, SessionRecord, Update},
 };
@@ -49,8 +50,10 @@ impl Room {
 
     /// Makes the adopted session a rival if a rival on `node` is about to take its place by sending `request`.
     pub(super) fn yield_to_rival(&mut self, session: &Jid, node: u64, request: &Request) {
-        // A join catches the rival up, and the previous relay verifies an arrival.
-        let has_gap = !is_join(&request.stanza) && !is_arrival(&request.stanza);
+        // A join catches the rival up, and the previous relay verifies a move. An arrival that only marks the session
+        // as stored announces no move, so it comes from the rival itself.
+        let is_move = is_arrival(&request.stanza) && !marks_persisted(&request.stanza);
+        let has_gap = !is_join(&request.stanza) && !is_move;
         if has_gap && let Some(nick) = &request.dropped_nick {
             let rivals = self.rival_sessions.entry(session.clone()).or_default();
             rivals.insert(node, nick.clone());
