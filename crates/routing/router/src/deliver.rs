@@ -11,7 +11,7 @@ mod recipients;
 
 use std::sync::Arc;
 
-use protocol::{Condition, Jid, StanzaError};
+use protocol::{Condition, Jid, Kind, MessageType, StanzaError};
 use storage::Storage;
 
 use crate::{
@@ -195,6 +195,12 @@ impl MessageDelivery {
                 account.mark_queued_offline(row);
                 flow.finish_delivery(router, &account);
                 self.replayer.trigger_replay(router, &account).await;
+                Ok(())
+            }
+            // XEP-0160 §3: this copy was for one occupant's session, and the offline queue would replay it to other
+            // devices. A bounce could make the room remove a session that continues on another node.
+            (DeliveryOutcome::Undelivered, _) if flow.stanza.kind == Kind::Message(MessageType::Groupchat) => {
+                self.tracer.trace_flow(flow, Step::NotStored);
                 Ok(())
             }
             (DeliveryOutcome::Undelivered | DeliveryOutcome::StoredOnly(_), account) => {
