@@ -207,6 +207,22 @@ async fn message_for_closing_session_goes_to_another() {
 }
 
 #[tokio::test]
+async fn groupchat_message_for_closing_session_does_not_reach_another() {
+    let harness = Harness::open().await;
+    let mut romeo = harness.online(ROMEO).await;
+    let ending = harness.online(JULIET).await;
+    drop(ending.session.inbox.close_and_take());
+
+    let message = format!("<message type='groupchat' to='{JULIET}'><body>hi</body></message>");
+    romeo.sends(&message).await;
+    romeo.receives_nothing();
+
+    let mut chamber = harness.client("juliet@localhost/chamber").await;
+    chamber.sends("<presence/>").await;
+    assert!(messages(&mut chamber).is_empty());
+}
+
+#[tokio::test]
 async fn message_for_lost_client_is_stored() {
     let harness = Harness::open().await;
     let mut romeo = harness.online(ROMEO).await;
