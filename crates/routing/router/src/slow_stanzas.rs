@@ -115,6 +115,11 @@ impl SlowStanzas {
         self.state.lock().waiting.is_empty()
     }
 
+    /// Returns whether a presence stanza is in the background.
+    pub(crate) fn has_presence(&self) -> bool {
+        self.state.lock().waiting.iter().any(|(_, queued)| queued.is_presence)
+    }
+
     /// Returns whether a new stanza must wait for one that is in the background.
     fn blocks(&self, queued: &QueuedStanza) -> bool {
         self.state.lock().must_wait(queued, u64::MAX)

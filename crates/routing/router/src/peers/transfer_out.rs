@@ -207,12 +207,17 @@ impl SessionTransfers {
             undelivered,
             state,
         } = stream;
+        // An unfinished initial presence may have made the session available without fetching its contacts' presence.
+        // The new node would treat the retransmission as an update.
+        let has_recent_fault = session.slow_stanzas.has_presence()
+            || self.resync.moves.has_recent_fault()
+            || self.storage.is_unavailable();
         let transferred = TransferredSession {
             entry: session.entry(),
             snapshot: session.snapshot(),
             viewers: session.viewers.export(),
             recent_changes: session.account.push_ledger.recent(),
-            has_recent_fault: self.resync.moves.has_recent_fault() || self.storage.is_unavailable(),
+            has_recent_fault,
             is_replay_due: !session.inbox.is_replay_complete(),
             position: router.sequencer.export_position(&session),
             state,
