@@ -141,6 +141,10 @@ async fn handle_available(cx: &Context, session: &Arc<Session>, stanza: Stanza) 
     let is_initial = session.priority().is_none();
     let presence = Arc::new(stanza);
     cx.make_available(session, presence.clone(), priority).await;
+    if session.has_moved() {
+        // The new node may already have broadcast newer presence.
+        return Ok(());
+    }
     if !session.is_invisible() {
         broadcast(cx, session, &presence).await;
     }

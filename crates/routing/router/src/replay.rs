@@ -74,6 +74,9 @@ impl Router {
                 .make_available_for_messages(self, session, presence, priority)
                 .await;
         }
+        if session.has_moved() {
+            return;
+        }
 
         let cx = self.context();
         for feature in self.features().iter() {
@@ -131,7 +134,9 @@ impl Replayer {
         if router.sequencer.defer_replay(&session.account.jid) || !session.skip_replay() {
             self.replay(router, session).await;
         }
-        session.set_available(presence, priority);
+        if !session.has_moved() {
+            session.set_available(presence, priority);
+        }
     }
 
     /// Sends a session the first page of stored messages that are not in flight to another session.

@@ -8,7 +8,10 @@ use protocol::{Jid, Kind, MessageType, PresenceType, Stanza, StanzaError, xep::c
 
 use crate::{
     InboxEntry, MessageIdentity, PipelinePoint, Router, RoutingState, Session, database_stanza_error, inbox,
-    panics::catch_panic, peers::frame::MAX_HOPS, pending_acks::StanzaNumber,
+    panics::catch_panic,
+    peers::frame::MAX_HOPS,
+    pending_acks::StanzaNumber,
+    resync::presence::{audience, recheck_locally},
 };
 
 impl Router {
@@ -57,11 +60,18 @@ impl Router {
             PresenceType::Probe => None,
             _ => self.features().providers().presence_handler(kind),
         };
+        let is_availability = matches!(kind, PresenceType::Available | PresenceType::Unavailable);
         match (handler, flow.sender_session) {
+            // The client retransmits the stanza to its new node, and may already have superseded it.
+            (_, Some(sender)) if is_availability && sender.has_moved() => Ok(()),
             (Some(feature), Some(sender)) => {
                 let cx = self.context_for(flow.initiator().cloned());
                 self.device_hooks.presence_sending(sender, &flow.stanza);
                 let outcome = feature.presence_sent(&cx, sender, flow.stanza.clone()).await;
+                if is_availability && flow.stanza.to.is_none() && sender.has_moved() && sender.has_been_available() {
+                    // A broadcast that was under way may have overwritten newer presence. Peers detect that themselves.
+                    recheck_locally(&cx, &sender.jid, &audience(&cx, sender));
+                }
                 match outcome {
                     Ok(()) => self.device_hooks.session_changed(self, sender),
                     Err(_) => self.device_hooks.presence_rejected(sender, &flow.stanza),

@@ -61,6 +61,7 @@ pub struct Session {
     pub(crate) resends: Mutex<ResendState>,
     /// Stanzas from the client that are being processed in the background.
     pub(crate) slow_stanzas: SlowStanzas,
+    has_moved: AtomicBool,
     /// Per-device state, created lazily. See [`Session::device_state`].
     pub(crate) device: OnceLock<Box<dyn DeviceState>>,
     /// Traffic counters and stream state.
@@ -189,6 +190,7 @@ impl Session {
             pending_acks: PendingAcks::default(),
             resends: Mutex::default(),
             slow_stanzas: SlowStanzas::default(),
+            has_moved: AtomicBool::new(false),
             device: OnceLock::new(),
             stats: SessionStats::default(),
             capture: StanzaCapture::default(),

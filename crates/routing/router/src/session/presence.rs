@@ -95,7 +95,15 @@ impl Session {
     /// Silently marks a session that has moved to another node as unavailable, so that this node stops reading messages
     /// for it.
     pub(crate) fn retire(&self) {
+        self.has_moved.store(true, Ordering::Release);
         self.priority.store(UNAVAILABLE, Ordering::Release);
+    }
+
+    /// Returns whether the session has moved to another node. A transfer does not wait for background stanzas, so this
+    /// can change while one is being handled.
+    #[must_use]
+    pub fn has_moved(&self) -> bool {
+        self.has_moved.load(Ordering::Acquire)
     }
 
     /// Returns whether the session has ever been available.
