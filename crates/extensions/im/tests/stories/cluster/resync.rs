@@ -284,3 +284,21 @@ async fn full_resync_is_batched_and_repeats_only_failed_work() {
         [260, 260, 10]
     );
 }
+
+#[tokio::test]
+async fn old_node_discards_presence_of_moved_session() {
+    let cluster = ClusterHarness::open(2).await;
+    let harness = cluster.harness(1);
+    harness.make_contacts("juliet@localhost", "romeo@localhost").await;
+    let mut juliet = harness.online("juliet@localhost/balcony").await;
+    let mut romeo = harness.online("romeo@localhost/orchard").await;
+    let mut moved = cluster.resume(&romeo, 1, 2).await;
+    moved.sends("<presence><status>new</status></presence>").await;
+    cluster.settle().await;
+    juliet.skips();
+
+    // This stands in for a background stanza that outlasts the transfer.
+    romeo.sends("<presence><status>old</status></presence>").await;
+    cluster.settle().await;
+    juliet.receives_nothing();
+}
