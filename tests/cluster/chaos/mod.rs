@@ -73,7 +73,15 @@ async fn run(name: &str, mut processes: Processes, rounds: impl IntoIterator<Ite
     let rounds = rounds
         .into_iter()
         .inspect(|round| println!("round with faults {:?}", round.faults()));
-    let outcome = sim::run(&mut processes, connector.clone(), rounds, seed, &recorder).await;
+    let outcome = sim::run(
+        &mut processes,
+        connector.clone(),
+        rounds,
+        seed,
+        sim::Churn::NORMAL,
+        &recorder,
+    )
+    .await;
 
     let history = recorder.history();
     let directory = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("chaos-{name}"));

@@ -15,6 +15,7 @@ mod workload;
 
 pub use cast::{DOMAIN, PASSWORD, Room, User};
 pub use checker::{Anomaly, Guarantee, Violation, check};
+pub use client::Churn;
 pub use deployment::{Command, Connector, Deployment, FeedEvent};
 pub use fault::{Fault, Node};
 pub use history::{History, Recorder};

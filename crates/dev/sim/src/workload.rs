@@ -20,7 +20,7 @@ use crate::{
     Command, Connector, Deployment, Fault, Node, Recorder, Room, Round, User,
     cast::{Device, Entity, Revocation},
     checker,
-    client::{App, Client, xml},
+    client::{App, Churn, Client, xml},
     history::{Event, Observer, Subject, View},
     schedule::Step,
 };
@@ -48,6 +48,7 @@ pub async fn run(
     connector: impl Connector,
     rounds: impl IntoIterator<Item = Round>,
     seed: u64,
+    churn: Churn,
     recorder: &Recorder,
 ) -> Result<()> {
     recorder.record(Event::Started {
@@ -57,6 +58,7 @@ pub async fn run(
         deployment,
         connector,
         recorder,
+        churn,
         rng: Rng::with_seed(seed),
         clients: BTreeMap::new(),
         may_have_lost_commits: false,
@@ -78,6 +80,7 @@ struct Workload<'a, D, C> {
     deployment: &'a mut D,
     connector: C,
     recorder: &'a Recorder,
+    churn: Churn,
     rng: Rng,
     clients: BTreeMap<Device, Client>,
     may_have_lost_commits: bool,
@@ -117,7 +120,13 @@ impl<D: Deployment, C: Connector> Workload<'_, D, C> {
 
     fn start_devices(&mut self, user: User) {
         for device in user.devices() {
-            let client = Client::start(device, self.connector.clone(), self.recorder, self.rng.fork());
+            let client = Client::start(
+                device,
+                self.connector.clone(),
+                self.churn,
+                self.recorder,
+                self.rng.fork(),
+            );
             self.clients.insert(device, client);
         }
     }

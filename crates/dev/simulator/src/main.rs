@@ -44,6 +44,9 @@ struct Options {
     /// Cluster size [default: chosen by the seed]
     #[arg(long, value_parser = clap::value_parser!(u8).range(1..=5))]
     nodes: Option<u8>,
+    /// Multiply the rate of reconnects and state changes, which finds races in fewer seeds
+    #[arg(long, value_name = "FACTOR", default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..=10))]
+    churn: u8,
     /// Skip seeds in which no round has all of these comma-separated faults
     #[arg(long, value_name = "FAULT", value_delimiter = ',', value_parser = parse_fault_kind, conflicts_with_all = ["seeds", "replay"])]
     with: Vec<String>,
@@ -104,6 +107,7 @@ impl Options {
         Scenario {
             seed,
             nodes: self.nodes.map(usize::from),
+            churn: self.churn,
             without: self.without.clone(),
             planted_bug: self.plant,
             log: self.log.as_ref().map(Targets::to_string).unwrap_or_default(),

@@ -23,6 +23,8 @@ pub(crate) struct Scenario {
     pub(crate) seed: u64,
     /// Overrides the cluster size that the seed selects.
     pub(crate) nodes: Option<usize>,
+    /// The factor of [`sim::Churn`].
+    pub(crate) churn: u8,
     /// The incidents to leave out, numbered across all rounds.
     pub(crate) without: Vec<usize>,
     pub(crate) planted_bug: Option<PlantedBug>,
@@ -120,6 +122,9 @@ impl Scenario {
         // Writing to a `String` cannot fail.
         if let Some(nodes) = self.nodes {
             let _ = write!(command, " --nodes {nodes}");
+        }
+        if self.churn > 1 {
+            let _ = write!(command, " --churn {}", self.churn);
         }
         if !self.without.is_empty() {
             let numbers: Vec<_> = self.without.iter().map(usize::to_string).collect();

@@ -13,7 +13,7 @@ use anyhow::{Context as _, Result};
 use assembly::Platform;
 use hearth::embedded::Launcher;
 use serde::{Deserialize, Serialize};
-use sim::{History, Recorder};
+use sim::{Churn, History, Recorder};
 use tracing_subscriber::{filter::Targets, layer::SubscriberExt as _};
 
 use crate::{
@@ -114,10 +114,11 @@ fn simulate(scenario: &Scenario, launcher: &Launcher, connector: DirectTls) -> R
         hosts: hosts.clone(),
     };
     let rounds = scenario.rounds();
+    let churn = Churn::times(scenario.churn).context("the churn is out of range")?;
     let workload_recorder = recorder.clone();
     let outcome = world.run(&hosts, async move {
         cluster.start().await?;
-        sim::run(&mut cluster, connector, rounds, seed, &workload_recorder).await
+        sim::run(&mut cluster, connector, rounds, seed, churn, &workload_recorder).await
     });
 
     let history = recorder.history();

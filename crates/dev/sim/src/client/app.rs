@@ -12,7 +12,7 @@ use protocol::{Element, ns};
 use tokio::{sync::oneshot, time::Instant};
 
 use super::{
-    RETRY_INTERVAL,
+    Churn, RETRY_INTERVAL,
     cache::Cache,
     catch_up::Cursor,
     session::{OutgoingMessage, Session},
@@ -37,6 +37,7 @@ pub(crate) struct App {
     pub(crate) status: String,
     pub(crate) cache: Cache,
     device: Device,
+    churn: Churn,
     recorder: Recorder,
     rng: Rng,
     is_connected: bool,
@@ -72,7 +73,7 @@ impl App {
     /// contents rather than as deliveries.
     pub(crate) const AUDIT_QUERY_ID: &str = "audit";
 
-    pub(super) fn new(device: Device, recorder: Recorder, rng: Rng) -> Self {
+    pub(super) fn new(device: Device, churn: Churn, recorder: Recorder, rng: Rng) -> Self {
         Self {
             is_active: false,
             needs_new_session: false,
@@ -80,6 +81,7 @@ impl App {
             status: "online".to_owned(),
             cache: Cache::default(),
             device,
+            churn,
             recorder,
             rng,
             is_connected: false,
@@ -192,12 +194,17 @@ impl App {
         }
     }
 
-    /// Performs a random action, averaging two messages per second and one state change every three seconds.
+    /// Performs a random action, averaging two messages per second plus the state changes of [`Churn`].
     fn perform_random_action(&mut self) {
         let user = self.device.user;
         let id = self.next_id();
         let stranger = format!("stranger{}@{DOMAIN}", self.rng.u8(..4));
-        let change = match self.rng.u8(..120) {
+        // Additional churn turns idle ticks into state changes, which leaves the message rate as it is.
+        let action = match self.rng.u8(..120) {
+            idle @ 28.. if idle - 28 < 4 * (self.churn.0 - 1) => idle % 4,
+            action => action,
+        };
+        let change = match action {
             0 => {
                 self.status.clone_from(&id);
                 xml::presence(&self.status)

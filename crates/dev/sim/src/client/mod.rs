@@ -33,8 +33,25 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 const READ_TIMEOUT: Duration = Duration::from_secs(25);
 /// The disconnect reason of a client that gave up on a silent node.
 pub(crate) const READ_TIMEOUT_REASON: &str = "read timeout";
-/// Mean number of ticks that a phone spends online or offline before switching.
+/// Mean number of ticks that a phone spends online or offline before switching, at normal churn.
 const PHONE_TICKS: u32 = 50;
+
+/// How often phones reconnect and users change their state, as a multiple of the normal rate.
+///
+/// Most races involve such an event, so more churn finds them in fewer runs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Churn(u8);
+
+impl Churn {
+    /// A phone reconnects about every ten seconds, and a device changes some state every three.
+    pub const NORMAL: Self = Self(1);
+
+    /// Returns `factor` times the normal rate, or `None` unless it is between 1 and 10.
+    #[must_use]
+    pub fn times(factor: u8) -> Option<Self> {
+        (1..=10).contains(&factor).then_some(Self(factor))
+    }
+}
 
 /// A running device. It stops when dropped.
 pub(crate) struct Client {
@@ -43,11 +60,18 @@ pub(crate) struct Client {
 }
 
 impl Client {
-    pub(crate) fn start(device: Device, connector: impl Connector, recorder: &Recorder, mut rng: Rng) -> Self {
-        let app = Arc::new(Mutex::new(App::new(device, recorder.clone(), rng.fork())));
+    pub(crate) fn start(
+        device: Device,
+        connector: impl Connector,
+        churn: Churn,
+        recorder: &Recorder,
+        mut rng: Rng,
+    ) -> Self {
+        let app = Arc::new(Mutex::new(App::new(device, churn, recorder.clone(), rng.fork())));
         let driver = Driver {
             device,
             connector,
+            phone_ticks: PHONE_TICKS / u32::from(churn.0),
             app: Arc::clone(&app),
             recorder: recorder.clone(),
             rng,
@@ -80,6 +104,7 @@ impl Drop for Client {
 struct Driver<C> {
     device: Device,
     connector: C,
+    phone_ticks: u32,
     app: Arc<Mutex<App>>,
     recorder: Recorder,
     rng: Rng,
@@ -135,9 +160,17 @@ impl<C: Connector> Driver<C> {
         }
 
         self.recorder.record(Event::WentOffline(self.device));
-        while self.app.lock().is_active && self.rng.u32(..PHONE_TICKS) != 0 {
+        while self.app.lock().is_active && self.rng.u32(..self.phone_ticks) != 0 {
             sleep(TICK).await;
         }
+    }
+
+    fn take_output(&self) -> String {
+        let output = self.app.lock().take_output();
+        if !output.is_empty() {
+            tracing::trace!(target: "client", "{:?} > {output}", self.device);
+        }
+        output
     }
 
     /// Drives the connection until it fails or the device disconnects voluntarily, in which case it returns `Ok`.
@@ -150,14 +183,16 @@ impl<C: Connector> Driver<C> {
                 biased;
                 element = connection.read() => {
                     last_read = Instant::now();
-                    self.app.lock().receive(element?)?;
+                    let element = element?;
+                    tracing::trace!(target: "client", "{:?} < {}", self.device, element.to_xml());
+                    self.app.lock().receive(element)?;
                 }
                 _ = ticks.tick() => {
                     if last_read.elapsed() > READ_TIMEOUT {
                         bail!(READ_TIMEOUT_REASON);
                     }
                     let may_leave = self.device.resource == Resource::Phone && self.app.lock().is_active;
-                    if may_leave && self.rng.u32(..PHONE_TICKS) == 0 {
+                    if may_leave && self.rng.u32(..self.phone_ticks) == 0 {
                         // Either log out or just drop the connection, which leaves the session hibernating.
                         break self.rng.bool();
                     }
@@ -167,8 +202,7 @@ impl<C: Connector> Driver<C> {
                     self.app.lock().tick();
                 }
             }
-            let output = self.app.lock().take_output();
-            connection.write(&output).await?;
+            connection.write(&self.take_output()).await?;
         };
 
         if logs_out && self.app.lock().try_log_out() {
@@ -176,8 +210,7 @@ impl<C: Connector> Driver<C> {
         }
         // Leave with stanzas in flight, so that resumption has something to reconcile.
         self.app.lock().tick();
-        let output = self.app.lock().take_output();
-        connection.write(&output).await?;
+        connection.write(&self.take_output()).await?;
         Ok(())
     }
 }
