@@ -12,7 +12,7 @@ use std::{
 
 use parking_lot::Mutex;
 use protocol::Jid;
-use router::{Context, Session};
+use router::{Context, Gap, Session};
 use storage::{ItemStart, StorageError};
 
 use crate::{
@@ -91,6 +91,15 @@ pub(crate) fn send_later(
             };
             if let Err(error) = send(&engine, &cx, &session, node, ordinal).await {
                 tracing::warn!(target: "pubsub", %error, "failed to load last item");
+                if error.is_transient() {
+                    last_items::send_again(&cx, &session.jid, Gap::LastItems);
+                }
+            }
+            if session.has_moved() {
+                // Only the new node can apply backpressure and order the items with its notifications.
+                engine.deferred_items.remove(session.generation);
+                last_items::send_again(&cx, &session.jid, Gap::LastItems);
+                return;
             }
         }
     });

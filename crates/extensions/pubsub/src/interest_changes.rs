@@ -9,7 +9,7 @@
 use std::{collections::HashMap, sync::Arc};
 
 use parking_lot::Mutex;
-use router::{Context, Session};
+use router::{Context, Gap, Session};
 use tokio::sync::oneshot;
 
 use crate::{
@@ -92,6 +92,11 @@ async fn run_until_session_ends(engine: Arc<Engine>, cx: Context, session: Arc<S
         // Otherwise the task would keep the session in memory while awaiting a response.
         () = session.ended() => {
             engine.interest_changes.0.lock().remove(&session.generation);
+            if session.has_moved() {
+                // The new node does not know that the items are still due.
+                engine.clients.remove(&session.jid);
+                last_items::send_again(&cx, &session.jid, Gap::LastItems);
+            }
         }
     }
 }

@@ -360,7 +360,7 @@ async fn load(engine: &Arc<Engine>, cx: &Context, owners: LastItemOwners<'_>, cl
 }
 
 /// Makes the resync send a local client its last items again.
-fn send_again(cx: &Context, client: &Jid, gap: Gap) {
+pub(crate) fn send_again(cx: &Context, client: &Jid, gap: Gap) {
     if cx.is_bound(client) {
         cx.resync().gaps.add_by_jid(cx, client, gap);
     }
