@@ -15,6 +15,7 @@ use crate::{
     call::RequestContext,
     clients::Capabilities,
     engine::Engine,
+    interest_changes,
     node::Node,
     notification::{Notification, Subscriber},
     owner::{Owner, RosterOwner},
@@ -231,16 +232,20 @@ impl Engine {
         let message = message.clone().to(client.clone());
         let permit = self.reserve_notification(&message)?;
         let node = node.to_owned();
+        let engine = self.clone();
         self.with_interests(
             cx,
             from.clone(),
-            client,
+            client.clone(),
             capabilities,
             move |cx, interests| async move {
                 drop(permit);
-                if interests.contains(&node) {
-                    cx.send(message).await;
+                if !interests.contains(&node) {
+                    interest_changes::retry_missed_query(&engine, &cx, &client);
+                    return;
                 }
+
+                cx.send(message).await;
             },
         );
         None

@@ -6,9 +6,10 @@
 //! A client can change its capabilities faster than the server can query it or load the items. Each session therefore
 //! has at most one task, which coalesces pending changes into the latest one.
 
-use std::{collections::HashMap, sync::Arc};
+use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
+use protocol::Jid;
 use router::{Context, Gap, Session};
 use tokio::sync::oneshot;
 
@@ -17,6 +18,9 @@ use crate::{
     engine::Engine,
     last_items,
 };
+
+/// How often to check whether a client that missed its capabilities query has resumed its stream.
+const RECONNECT_POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// A change in a client's capabilities.
 pub(crate) struct CapsChange {
@@ -102,13 +106,12 @@ async fn run_until_session_ends(engine: Arc<Engine>, cx: Context, session: Arc<S
 }
 
 async fn process_changes(engine: &Arc<Engine>, cx: &Context, session: &Arc<Session>) {
-    let host = session.jid.to_domain();
     let mut skipped = None;
     while let Some((change, superseded)) = engine.interest_changes.next(session.generation) {
         let change = change.coalesce(skipped.take());
         let interests = tokio::select! {
             biased;
-            interests = engine.clients.resolve(cx, &host, &session.jid, &change.capabilities) => interests,
+            interests = resolve(engine, cx, session, &change.capabilities) => interests,
             _ = superseded => {
                 skipped = Some(change);
                 continue;
@@ -131,4 +134,42 @@ async fn process_changes(engine: &Arc<Engine>, cx: &Context, session: &Arc<Sessi
         // Limit each session to one database query at a time.
         let _ = done_rx.await;
     }
+}
+
+/// Resolves a session's interests. A query that fails while the client is disconnected is repeated once it resumes.
+async fn resolve(engine: &Engine, cx: &Context, session: &Session, capabilities: &Capabilities) -> Arc<Interests> {
+    let host = session.jid.to_domain();
+    loop {
+        let interests = engine.clients.resolve(cx, &host, &session.jid, capabilities).await;
+        if !has_missed_query(engine, session) {
+            return interests;
+        }
+
+        while !session.stats.is_connected() {
+            tokio::time::sleep(RECONNECT_POLL_INTERVAL).await;
+        }
+        engine.clients.remove(&session.jid);
+    }
+}
+
+/// Schedules last items for a local client that is missing notifications because it was disconnected when queried.
+pub(crate) fn retry_missed_query(engine: &Arc<Engine>, cx: &Context, client: &Jid) {
+    for session in cx.local_sessions(client) {
+        if session.jid == *client
+            && !session.account.is_anonymous
+            && has_missed_query(engine, &session)
+            && let Some(capabilities) = session.presence().as_deref().and_then(Capabilities::from_presence)
+        {
+            let change = CapsChange {
+                capabilities,
+                previous_interests: Arc::default(),
+                is_initial_presence: true,
+            };
+            send_later(engine, cx, &session, change);
+        }
+    }
+}
+
+fn has_missed_query(engine: &Engine, session: &Session) -> bool {
+    !session.stats.is_connected() && engine.clients.is_unresponsive(&session.jid)
 }

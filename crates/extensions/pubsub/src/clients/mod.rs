@@ -165,7 +165,12 @@ impl ClientInterests {
         interests.unwrap_or_default()
     }
 
-    /// Removes a client that has gone offline.
+    /// Returns whether the last query to this client got no valid response.
+    pub(crate) fn is_unresponsive(&self, client: &Jid) -> bool {
+        matches!(self.unverified.lock().get(client), Some((_, None)))
+    }
+
+    /// Removes a client that has gone offline or needs to be queried again.
     pub(crate) fn remove(&self, client: &Jid) {
         self.unverified.lock().remove(client);
     }
