@@ -3,25 +3,26 @@
 //! A contact's client is notified only if it is *interested* in the node, meaning that it advertises the node's
 //! `+notify` feature.
 
-use std::{collections::HashSet, sync::Arc};
+use std::{collections::HashSet, sync::Arc, time::Duration};
 
 use protocol::{
     Element, Jid, Kind, MessageType, Stanza, ns,
     xep::pubsub::{Event, NotificationType, SubscriptionKind, SubscriptionOptions, SubscriptionState},
 };
-use router::Context;
+use router::{Context, Gap};
 
 use crate::{
     call::RequestContext,
     clients::Capabilities,
     engine::Engine,
-    interest_changes,
+    interest_changes, last_items,
     node::Node,
     notification::{Notification, Subscriber},
     owner::{Owner, RosterOwner},
     permissions::{Action, Entity},
     random_id,
     requests::subscription_notice,
+    resync::RecentNotifications,
 };
 
 /// Name of the feature that receives notifications on other cluster nodes.
@@ -232,6 +233,11 @@ impl Engine {
         let message = message.clone().to(client.clone());
         let permit = self.reserve_notification(&message)?;
         let node = node.to_owned();
+        let key = message
+            .from
+            .as_ref()
+            .map(|owner| RecentNotifications::key(owner, &node));
+        let position = self.recent_notifications.position();
         let engine = self.clone();
         self.with_interests(
             cx,
@@ -246,6 +252,11 @@ impl Engine {
                 }
 
                 cx.send(message).await;
+                // A newer notification may have overtaken this one, here or on the session's new node.
+                let has_moved = cx.session_node(&client).is_some_and(|current| current != cx.node());
+                if has_moved || engine.recent_notifications.includes_since(position, key.as_slice()) {
+                    last_items::send_again(&cx, &client, Gap::recent_items(&cx, Duration::ZERO));
+                }
             },
         );
         None
