@@ -143,6 +143,26 @@ async fn item_published_during_group_change_reaches_new_member() {
     assert!(has_item_after_resync(&cluster, &mut romeo).await);
 }
 
+#[tokio::test]
+async fn session_that_moves_during_caps_query_receives_last_items() {
+    let cluster = ClusterHarness::open(2).await;
+    let mut balcony = interested_client(&cluster, 2, "juliet@localhost/balcony", &[MOOD]).await;
+    balcony.sends(&publish(JULIET_BARE, MOOD, "1")).await;
+    assert!(has_item_after_resync(&cluster, &mut balcony).await);
+
+    // Only node 2 has resolved this hash, and the phone never responds to node 1's query.
+    let presence = balcony.session.presence().expect("client should be available");
+    let caps = presence.find("c", ns::CAPS).expect("presence should have caps");
+    let caps = caps.to_element().to_xml();
+    let mut phone = cluster.harness(1).client("juliet@localhost/phone").await;
+    phone.sends(&format!("<presence>{caps}</presence>")).await;
+    assert!(!has_item_after_resync(&cluster, &mut phone).await);
+
+    let mut moved = cluster.resume(&phone, 1, 2).await;
+    tokio::task::yield_now().await;
+    assert!(has_item_after_resync(&cluster, &mut moved).await);
+}
+
 /// A service's PubSub nodes are shared across the cluster.
 #[tokio::test]
 async fn service_items_reach_subscribers_across_cluster() {
