@@ -255,12 +255,15 @@ impl InFlight {
             }
             entry.local.retain(|local| *local != session);
             copies.push((*row, entry.origins.clone()));
-            if entry.is_free() && !entry.is_locked {
+            if entry.is_free() {
                 freed.push((*row, mem::take(&mut entry.origins)));
             }
         }
         for (row, origins) in &freed {
-            state.remove(*row);
+            // A tentative lock survives, but without the origins, because canceling or yielding it notifies no peer.
+            if state.rows.get(row).is_some_and(|entry| !entry.is_locked) {
+                state.remove(*row);
+            }
             state.record_returned(*row, origins);
         }
         state.copies.entry(session).or_default().append(&mut copies);

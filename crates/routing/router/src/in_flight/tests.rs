@@ -79,7 +79,7 @@ fn lock_succeeds_when_holder_disconnects_concurrently() {
     let row = row();
     assert!(in_flight.lock_message(row));
     in_flight.receive_forwarded(row, PHONE, 3);
-    assert!(in_flight.disconnect(PHONE).is_empty());
+    in_flight.disconnect(PHONE);
     assert!(in_flight.confirm_lock(row, LAPTOP, 1));
 }
 
