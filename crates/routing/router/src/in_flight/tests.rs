@@ -84,6 +84,21 @@ fn lock_succeeds_when_holder_disconnects_concurrently() {
 }
 
 #[test]
+fn tentative_lock_does_not_hide_release_from_origin() {
+    for release in [InFlight::disconnect, InFlight::drop_copies, InFlight::end_session] {
+        let in_flight = InFlight::default();
+        let row = row();
+        assert!(in_flight.lock_message(row));
+        in_flight.receive_forwarded(row, PHONE, 3);
+
+        assert_eq!(release(&in_flight, PHONE), [(row, Origins::from_elem((3, 0), 1))]);
+        assert!(!in_flight.lock_message(row), "the replay should keep its lock");
+        in_flight.cancel_lock(row);
+        assert!(!in_flight.contains(row));
+    }
+}
+
+#[test]
 fn origin_is_notified_on_disconnect_and_again_on_ack() {
     let in_flight = InFlight::default();
     let row = row();
