@@ -405,6 +405,13 @@ impl InFlight {
             .is_some_and(|entry| !entry.local.is_empty())
     }
 
+    /// Returns whether a local session holds the row, and its release will be reported to the forwarding node `origin`.
+    pub(crate) fn is_held_for(&self, row: LogId, origin: u64) -> bool {
+        let state = self.state.lock();
+        let entry = state.rows.get(&row);
+        entry.is_some_and(|entry| !entry.local.is_empty() && entry.origins.contains(&(origin, 0)))
+    }
+
     /// Returns the rows forwarded to `node` that it has not released yet, in ascending order.
     pub(crate) fn sent_to(&self, node: u64) -> Vec<LogId> {
         let state = self.state.lock();

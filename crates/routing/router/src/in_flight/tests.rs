@@ -99,6 +99,19 @@ fn tentative_lock_does_not_hide_release_from_origin() {
 }
 
 #[test]
+fn row_is_not_held_for_origin_that_only_reached_disconnected_session() {
+    let in_flight = InFlight::default();
+    let row = row();
+    in_flight.add_holders(row, &[LAPTOP], &[]);
+    in_flight.disconnect(PHONE);
+    in_flight.receive_forwarded(row, PHONE, 3);
+    assert!(!in_flight.is_held_for(row, 3));
+
+    in_flight.receive_forwarded(row, LAPTOP, 3);
+    assert!(in_flight.is_held_for(row, 3));
+}
+
+#[test]
 fn origin_is_notified_on_disconnect_and_again_on_ack() {
     let in_flight = InFlight::default();
     let row = row();

@@ -96,7 +96,7 @@ impl Inbound {
         }
         match (accepted_by, position.row, account) {
             // Only disconnected sessions accepted the message. They keep copies, so the row itself is released.
-            (Some(session), Some(row), _) if !session.account.in_flight().is_held_locally(row) => {
+            (Some(session), Some(row), _) if !session.account.in_flight().is_held_for(row, node) => {
                 self.forwarder
                     .notify_released(&session.account, &[(node, 0)], row, MessageOutcome::Disconnected);
             }
