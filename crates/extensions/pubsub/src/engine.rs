@@ -21,7 +21,7 @@ use crate::{
     interest_changes::InterestChanges,
     legacy::{AvatarHashCache, group_bookmarks::GroupBookmarks},
     owner::{Owner, RosterOwner},
-    resync::RecentNotifications,
+    resync::{RecentNotifications, RecentWriters},
     settings::SettingsReader,
     strangers::StrangerRateLimiters,
 };
@@ -87,6 +87,7 @@ pub(crate) struct Engine {
     pub(crate) group_bookmarks: GroupBookmarks,
     pub(crate) deferred_items: DeferredItems,
     pub(crate) recent_notifications: RecentNotifications,
+    pub(crate) recent_writers: RecentWriters,
 }
 
 impl Engine {
@@ -116,6 +117,7 @@ impl Engine {
             group_bookmarks: GroupBookmarks::default(),
             deferred_items: DeferredItems::default(),
             recent_notifications: RecentNotifications::default(),
+            recent_writers: RecentWriters::default(),
         })
     }
 

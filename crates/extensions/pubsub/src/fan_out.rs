@@ -151,6 +151,11 @@ impl Engine {
     ) {
         let Some(account) = &owner.account else { return };
         self.recent_notifications.record(&account.jid, notification.node.name());
+        if !cx.is_standalone() {
+            self.recent_writers
+                .record(&account.jid, notification.node.name(), cx.node());
+        }
+
         let subscribers = notification.audience.subscribers.iter();
         let subscribers: HashSet<&Jid> = subscribers.map(|subscriber| &subscriber.jid).collect();
         let mut recipients = cx.watchers(account);
@@ -217,7 +222,7 @@ impl Engine {
     /// Returns a copy of `message` for `client` if it is interested in `node`.
     ///
     /// If its interests are not known yet, queries the client on behalf of `from` and sends the message in the
-    /// background.
+    /// background. Schedules a resync if the message may be out of order.
     fn message_for_client(
         self: &Arc<Self>,
         cx: &Context,
@@ -227,7 +232,14 @@ impl Engine {
         node: &str,
         message: &Stanza,
     ) -> Option<Stanza> {
+        let may_be_stale = message
+            .from
+            .as_ref()
+            .is_some_and(|owner| self.recent_writers.has_changed(owner, node));
         if let Some(interests) = self.clients.interests(&client, &capabilities) {
+            if may_be_stale && interests.contains(node) {
+                last_items::send_again(cx, &client, Gap::recent_items(cx, Duration::ZERO));
+            }
             return interests.contains(node).then(|| message.clone().to(client));
         }
         let message = message.clone().to(client.clone());
@@ -254,7 +266,7 @@ impl Engine {
                 cx.send(message).await;
                 // A newer notification may have overtaken this one, here or on the session's new node.
                 let has_moved = cx.session_node(&client).is_some_and(|current| current != cx.node());
-                if has_moved || engine.recent_notifications.includes_since(position, key.as_slice()) {
+                if may_be_stale || has_moved || engine.recent_notifications.includes_since(position, key.as_slice()) {
                     last_items::send_again(&cx, &client, Gap::recent_items(&cx, Duration::ZERO));
                 }
             },

@@ -11,7 +11,10 @@ use std::{
 use parking_lot::Mutex;
 use protocol::{
     Condition, Element, IqType, Jid, Kind, PresenceType, Stanza, StanzaError, ns,
-    xep::{disco::Item, pubsub::NodeRequest},
+    xep::{
+        disco::Item,
+        pubsub::{Event, NodeRequest},
+    },
 };
 use router::{
     Account, Context, Disco, Feature, FilterResult, Gap, IqPayload, IqResult, IqTarget, Phase, Request, RoutingState,
@@ -536,6 +539,14 @@ impl Feature for Pubsub {
 
     async fn watcher_added(&self, cx: &Context, account: &Account, contact: &Jid) {
         last_items::send_to_contact(&self.engine, cx, &account.jid, contact).await;
+    }
+
+    fn peer_message_arrived(&self, node: u64, stanza: &Stanza) {
+        if let Some(owner) = &stanza.from
+            && let Some(name) = Event::extract_node(stanza)
+        {
+            self.engine.recent_writers.record(owner, &name, node);
+        }
     }
 
     async fn on_peer_message(&self, cx: &Context, account: &Arc<Account>, stanza: Stanza) {

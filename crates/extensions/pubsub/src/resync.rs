@@ -1,7 +1,7 @@
 //! Detects when clients may hold outdated PEP items, so that the resync sends them the last items again.
 
 use std::{
-    collections::VecDeque,
+    collections::{HashMap, VecDeque},
     hash::{DefaultHasher, Hash, Hasher},
     sync::Arc,
     time::Duration,
@@ -11,12 +11,17 @@ use parking_lot::Mutex;
 use protocol::Jid;
 use router::{Account, Context, Gap, SharedGroupIndex, with_database_timeout};
 use storage::StorageError;
+use tokio::time::Instant;
 
 use crate::owner::Owner;
 
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// Number of notifications that [`RecentNotifications`] remembers.
 const MAX_RECENT: usize = 1024;
+/// Number of PEP nodes in each of the two generations of [`RecentWriters`].
+const GENERATION_SIZE: usize = 14_000;
+/// How long a stalled link or a fenced cluster node is assumed to delay a notification at most.
+const REORDER_WINDOW: Duration = Duration::from_secs(100);
 
 /// Guards a commit. Unless it is confirmed, the owner's audience is resynced once the outcome is known.
 pub(crate) struct PendingCommit<'a> {
@@ -144,5 +149,60 @@ impl RecentNotifications {
         let recent = self.0.lock();
         let mut newer = recent.iter().rev().take_while(|(position, _)| *position > start);
         newer.any(|(_, key)| keys.contains(key))
+    }
+}
+
+/// The cluster node that sent each PEP node's latest notification.
+///
+/// Links are ordered only individually, so a former writer's notifications can arrive after its successor's. Every
+/// cluster node receives all notifications, and can therefore tell when their order is in doubt.
+#[derive(Default)]
+pub(crate) struct RecentWriters(Mutex<Generations>);
+
+#[derive(Default)]
+struct Generations {
+    current: HashMap<u64, LastWrite>,
+    previous: HashMap<u64, LastWrite>,
+}
+
+struct LastWrite {
+    writer: u64,
+    seen_at: Instant,
+    /// When the latest notification from any other writer arrived.
+    other_seen_at: Option<Instant>,
+}
+
+impl RecentWriters {
+    pub(crate) fn record(&self, owner: &Jid, node: &str, writer: u64) {
+        let key = RecentNotifications::key(owner, node);
+        let mut generations = self.0.lock();
+        let other_seen_at = match generations.get(key) {
+            Some(last) if last.writer == writer => last.other_seen_at,
+            Some(last) => Some(last.seen_at),
+            None => None,
+        };
+
+        if generations.current.len() >= GENERATION_SIZE {
+            generations.previous = std::mem::take(&mut generations.current);
+        }
+        let last = LastWrite {
+            writer,
+            seen_at: Instant::now(),
+            other_seen_at,
+        };
+        generations.current.insert(key, last);
+    }
+
+    /// Returns whether the PEP node has had several writers within [`REORDER_WINDOW`].
+    pub(crate) fn has_changed(&self, owner: &Jid, node: &str) -> bool {
+        let key = RecentNotifications::key(owner, node);
+        let other_seen_at = self.0.lock().get(key).and_then(|last| last.other_seen_at);
+        other_seen_at.is_some_and(|time| time.elapsed() < REORDER_WINDOW)
+    }
+}
+
+impl Generations {
+    fn get(&self, key: u64) -> Option<&LastWrite> {
+        self.current.get(&key).or_else(|| self.previous.get(&key))
     }
 }

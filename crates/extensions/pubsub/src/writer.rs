@@ -6,6 +6,9 @@
 //!
 //! Other cluster nodes forward the stanza to the writer, which responds to the sender directly. They handle it
 //! themselves only if the request is server-generated, is too large to forward, or the writer is gone.
+//!
+//! An account's writer changes without a barrier as its sessions come and go.
+//! [`RecentWriters`](crate::resync::RecentWriters) detects when that may have reordered PEP notifications.
 
 use std::{sync::Arc, time::Duration};
 

@@ -130,6 +130,10 @@ pub trait Feature: Any + Send + Sync {
     /// using the same full JID.
     async fn unavailable_presence_lost(&self, _cx: &Context, _departed: &[Arc<SessionEntry>]) {}
 
+    /// Called when a message arrives from the same feature on `node`, before [`Self::on_peer_message`] and even if none
+    /// of its accounts has a local session.
+    fn peer_message_arrived(&self, _node: u64, _stanza: &Stanza) {}
+
     /// Handles a message that the same feature on a peer sent with [`Context::send_to_nodes`], for an account with
     /// local sessions. [`Context::send_to_account_nodes`] also calls this on the sending node.
     async fn on_peer_message(&self, _cx: &Context, _account: &Arc<Account>, _stanza: Stanza) {}

@@ -345,6 +345,8 @@ impl Inbound {
         let Some(feature) = self.features.find_by_name(feature) else {
             return;
         };
+        feature.peer_message_arrived(node, &stanza);
+
         let cx = router.context();
         let name = feature.name();
         for account in accounts {
