@@ -163,6 +163,33 @@ async fn session_that_moves_during_caps_query_receives_last_items() {
     assert!(has_item_after_resync(&cluster, &mut moved).await);
 }
 
+#[tokio::test]
+async fn late_notification_from_former_writer_is_corrected() {
+    for romeo_node in [1, 3] {
+        let cluster = ClusterHarness::open(3).await;
+        cluster.harness(1).make_contacts(JULIET_BARE, "romeo@localhost").await;
+        let mut balcony = interested_client(&cluster, 2, "juliet@localhost/balcony", &[]).await;
+        let mut romeo = interested_client(&cluster, romeo_node, "romeo@localhost/orchard", &[MOOD]).await;
+        assert!(!has_item_after_resync(&cluster, &mut romeo).await);
+
+        cluster.cut(2, romeo_node);
+        balcony.sends(&publish(JULIET_BARE, MOOD, "old")).await;
+        // This login makes node 1 the writer.
+        let mut phone = cluster.harness(1).client("juliet@localhost/phone").await;
+        phone.sends(&publish(JULIET_BARE, MOOD, "new")).await;
+        cluster.settle().await;
+        cluster.heal(2, romeo_node);
+        assert!(!has_item_after_resync(&cluster, &mut balcony).await);
+
+        let last = std::iter::from_fn(|| romeo.next_stanza())
+            .map(|stanza| stanza.to_xml())
+            .filter(|xml| xml.contains("<item "))
+            .last()
+            .expect("contact should be notified");
+        assert!(last.contains("id='new'"), "node {romeo_node}: {last}");
+    }
+}
+
 /// A service's PubSub nodes are shared across the cluster.
 #[tokio::test]
 async fn service_items_reach_subscribers_across_cluster() {
