@@ -357,7 +357,7 @@ impl AbsentMembers {
         let message = UndeliveredMessage {
             stanza: message.clone(),
             ack_guard: None,
-            is_quota_charged: false,
+            fits_quota: None,
             needs_sent_event: false,
             turn: None,
         };

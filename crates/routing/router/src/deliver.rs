@@ -178,7 +178,21 @@ impl MessageDelivery {
             return Ok(());
         }
 
-        let outcome = self.deliver_to_sessions(router, flow, account.as_ref(), to)?;
+        let mut outcome = self.deliver_to_sessions(router, flow, account.as_ref(), to)?;
+        let mut fits_quota = flow.is_quota_charged.then_some(true);
+        if matches!(outcome, DeliveryOutcome::Undelivered)
+            && fits_quota.is_none()
+            && flow.stanza.kind != Kind::Message(MessageType::Groupchat)
+            && let Some(account) = &account
+            && let Some(store) = self.features.providers().message_store.as_deref()
+        {
+            fits_quota = store.reserve_quota(&router.context(), account, &flow.stanza).await?;
+            // A session that appeared during the wait may have read the archive already, and expects the rest live.
+            if fits_quota == Some(true) {
+                outcome = self.deliver_to_sessions(router, flow, Some(account), to)?;
+            }
+        }
+
         match (outcome, account) {
             (DeliveryOutcome::Done, None) => Ok(()),
             (DeliveryOutcome::Done, Some(account)) => {
@@ -204,13 +218,13 @@ impl MessageDelivery {
                 Ok(())
             }
             (DeliveryOutcome::Undelivered | DeliveryOutcome::StoredOnly(_), account) => {
-                self.store_undelivered(router, flow, account).await
+                self.store_undelivered(router, flow, account, fits_quota).await
             }
         }
     }
 
     /// Checks a message for an online account against the storage quota, returning `false` if it must be dropped. For
-    /// an offline account, the message store checks the quota when it receives the message.
+    /// an offline account, the quota is reserved once routing has found no session.
     async fn is_within_quota(
         &self,
         router: &Arc<Router>,
@@ -271,6 +285,7 @@ impl MessageDelivery {
         router: &Arc<Router>,
         flow: &mut RoutingState<'_>,
         account: Option<Arc<Account>>,
+        fits_quota: Option<bool>,
     ) -> Result<(), StanzaError> {
         let Some(feature) = self.features.providers().message_store.as_deref() else {
             return Err(Condition::ServiceUnavailable.into());
@@ -278,7 +293,7 @@ impl MessageDelivery {
         let message = UndeliveredMessage {
             stanza: flow.stanza.clone(),
             ack_guard: flow.ack_guard(),
-            is_quota_charged: flow.is_quota_charged,
+            fits_quota,
             needs_sent_event: flow.needs_sent_event,
             turn: flow.turn.clone(),
         };

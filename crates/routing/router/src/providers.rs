@@ -54,6 +54,15 @@ pub trait MessageStore: Send + Sync {
         message: UndeliveredMessage,
     ) -> Result<Option<LogId>, StanzaError>;
 
+    /// Reserves quota ahead of [`Self::store_message`], which then queues the row without waiting for the database.
+    /// Returns whether the message fits, or `None` if no quota applies to it.
+    async fn reserve_quota(
+        &self,
+        cx: &Context,
+        account: &Account,
+        message: &Stanza,
+    ) -> Result<Option<bool>, StanzaError>;
+
     /// Checks whether a message for live sessions may also be stored. Must not wait for the database unless the account
     /// appears to be over quota. `sender` is the local session that is sending the message, if any.
     async fn check_quota(

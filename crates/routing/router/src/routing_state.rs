@@ -213,9 +213,8 @@ pub struct UndeliveredMessage {
     pub stanza: Stanza,
     /// Withholds the sender's ack until the message is stored.
     pub ack_guard: Option<AckGuard>,
-    /// Whether [`MessageStore::check_quota`](crate::MessageStore::check_quota) already counted the message during a
-    /// failed attempt at live delivery.
-    pub is_quota_charged: bool,
+    /// Whether the message fits into the recipient's quota, or `None` if it has not been counted yet.
+    pub fits_quota: Option<bool>,
     /// Whether the `message.sent` event has yet to be emitted.
     pub needs_sent_event: bool,
     /// The message's place in the account's order. Required if the message may be archived.

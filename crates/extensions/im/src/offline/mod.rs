@@ -77,6 +77,19 @@ impl MessageStore for Offline {
         handle_undelivered(self, cx, account, message).await
     }
 
+    async fn reserve_quota(
+        &self,
+        cx: &Context,
+        account: &Account,
+        message: &Stanza,
+    ) -> Result<Option<bool>, StanzaError> {
+        let settings = self.settings.load().offline.clone();
+        if account.is_anonymous || decide(settings.policy, message) != Decision::StoreWithinQuota {
+            return Ok(None);
+        }
+        self.quota.reserve(cx, account, message, &settings).await.map(Some)
+    }
+
     async fn check_quota(
         &self,
         cx: &Context,
@@ -179,7 +192,10 @@ async fn handle_undelivered(
         (Decision::Drop, _) => return drop_message(message.ack_guard),
         (_, Some(account)) if account.is_anonymous => return Err(bounce()),
         (Decision::Store, _) => true,
-        (_, Some(account)) => message.is_quota_charged || quota.reserve(cx, account, stanza, &settings).await?,
+        (_, Some(account)) => match message.fits_quota {
+            Some(fits) => fits,
+            None => quota.reserve(cx, account, stanza, &settings).await?,
+        },
         (_, None) => (stanza.to.as_ref()).is_none_or(|to| quota.reserve_for_missing_account(cx, to, stanza, &settings)),
     };
     if !fits && account.is_some() {
