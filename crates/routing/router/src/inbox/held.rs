@@ -244,9 +244,14 @@ impl Inbox {
         if state.is_closed {
             return false;
         }
-        let mut held = DeferredQueue::default();
-        for entry in state.take_held() {
-            held.push(entry);
+        let mut held = mem::take(&mut state.held.queue);
+        // Newer deferred messages keep waiting, because the row that they must follow may not be among the missed ones.
+        if let Some((last, _)) = missed.last()
+            && let Some(deferred) = &mut state.deferred_remote
+        {
+            for entry in deferred.take_up_to(*last) {
+                held.push(entry);
+            }
         }
         for (id, entry) in missed {
             for entry in held.take_up_to(id).into_iter().chain([entry]) {
