@@ -191,6 +191,30 @@ fn deferred_rows_are_merged_in_order_with_replayed_ones() {
 }
 
 #[test]
+fn gap_fill_keeps_newer_messages_deferred() {
+    for (missed, released) in [
+        (vec![], vec![]),
+        (vec![1], vec!["1"]),
+        (vec![1, 3], vec!["1", "2", "3"]),
+    ] {
+        let inbox = Inbox::new(16);
+        inbox.hold_messages();
+        inbox.defer_remote();
+        for number in [2, 5] {
+            inbox.push_remote(row(number)).unwrap();
+        }
+
+        let entry = |number| (LogId::from_raw(number), InboxEntry::Stanza(row(number)));
+        assert!(inbox.merge_held(missed.into_iter().map(entry).collect()));
+        inbox.release_messages();
+        assert_eq!(drain(&inbox).0, released);
+
+        inbox.release_deferred_remote();
+        assert_eq!(drain(&inbox).0.last().unwrap(), "5");
+    }
+}
+
+#[test]
 fn deferred_stanzas_are_limited_by_capacity() {
     let inbox = Inbox::new(2);
     inbox.defer_remote();
