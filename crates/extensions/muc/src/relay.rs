@@ -375,7 +375,9 @@ impl Relay {
             (Payload::Moved(moved), _) => self.begin_arrival(moved),
             (Payload::MovedAway(moved), _) => {
                 self.forwarded_routes.forget(&moved.session);
-                if !self.has_served_predecessor(&moved) && !self.arrivals.defer_confirmation(&moved) {
+                let may_have_gap =
+                    self.slow_readers.is_awaiting_removal(&moved.session) || self.has_served_predecessor(&moved);
+                if !may_have_gap && !self.arrivals.defer_confirmation(&moved) {
                     confirm_delivery(&self.cx, &self.shared, &self.room, moved);
                 }
             }
@@ -678,7 +680,8 @@ impl Relay {
                 }
                 let is_withheld =
                     detached.contains(&recipient) && is_withheld_while_detached(&self.cx, &recipient, stanza);
-                if is_withheld || self.slow_readers.contains(&recipient) || self.hold_back(&recipient, stanza).await {
+                if is_withheld || self.slow_readers.is_suspended(&recipient) || self.hold_back(&recipient, stanza).await
+                {
                     continue;
                 }
                 self.backpressure.wait_for(&self.cx, &recipient).await;
@@ -772,7 +775,7 @@ impl Relay {
             return true;
         }
         Box::pin(self.abandon_arrival(session.clone())).await;
-        self.slow_readers.contains(session)
+        self.slow_readers.is_suspended(session)
     }
 
     async fn expire_arrival(&mut self, session: Jid) {

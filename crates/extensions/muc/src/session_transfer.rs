@@ -8,7 +8,8 @@
 //! Room stanzas may still be in flight through the previous node at that point. To keep them from being overtaken, the
 //! new node's relay buffers later stanzas until the previous node's relay confirms that it has delivered everything.
 //! Without that confirmation the session may have a gap, so it is removed from the room with status 333. A relay
-//! that was serving another session with the same full JID therefore never confirms.
+//! that was serving another session with the same full JID therefore never confirms. Neither does one that has
+//! discarded stanzas and requested the session's removal, since a busy room may handle further moves before that request.
 //!
 //! A session can leave and return before the first confirmation arrives. Each stay then has its own buffer, because the
 //! stanzas in between are on another node.

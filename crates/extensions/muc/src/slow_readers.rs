@@ -30,12 +30,19 @@ pub(crate) const UNREAD_STANZAS: Limit = Limit {
 /// Tracks one room's slow readers on this node.
 #[derive(Default)]
 pub(crate) struct SlowReaders {
-    /// Clients awaiting removal, with the number of the removal request. Nothing is delivered to them in the meantime.
-    pending_removals: BTreeMap<Jid, i64>,
+    /// Clients whose removal the room has not acked yet.
+    pending_removals: BTreeMap<Jid, PendingRemoval>,
     /// Stanzas since the last check.
     stanzas: usize,
     /// Total size of those stanzas.
     bytes: usize,
+}
+
+struct PendingRemoval {
+    /// Number of the removal request.
+    request: i64,
+    /// Cleared when the client leaves this node's record, because the room has either removed or moved it.
+    is_suspended: bool,
 }
 
 impl SlowReaders {
@@ -52,20 +59,34 @@ impl SlowReaders {
 
     /// Suspends delivery to `client` until the removal `request` has been handled.
     pub(crate) fn add(&mut self, client: Jid, request: i64) {
-        self.pending_removals.insert(client, request);
+        let removal = PendingRemoval {
+            request,
+            is_suspended: true,
+        };
+        self.pending_removals.insert(client, removal);
     }
 
-    pub(crate) fn contains(&self, client: &Jid) -> bool {
+    /// Returns whether nothing may be delivered to `client`.
+    pub(crate) fn is_suspended(&self, client: &Jid) -> bool {
+        self.pending_removals
+            .get(client)
+            .is_some_and(|removal| removal.is_suspended)
+    }
+
+    /// Returns whether `client` may have missed stanzas and still be in the room, possibly through another node.
+    pub(crate) fn is_awaiting_removal(&self, client: &Jid) -> bool {
         self.pending_removals.contains_key(client)
     }
 
     /// Resumes delivery to the clients that `update` removes, so that they receive their unavailable presence.
     pub(crate) fn update(&mut self, update: &Update) {
-        let is_leaving = |client: &Jid, request| {
-            !update.delta.removed_sessions.contains(client) && Some(request) > update.acked_up_to
-        };
+        for client in &update.delta.removed_sessions {
+            if let Some(removal) = self.pending_removals.get_mut(client) {
+                removal.is_suspended = false;
+            }
+        }
         self.pending_removals
-            .retain(|client, request| is_leaving(client, *request));
+            .retain(|_, removal| Some(removal.request) > update.acked_up_to);
     }
 }
 
