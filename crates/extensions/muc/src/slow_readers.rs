@@ -112,3 +112,31 @@ pub(crate) fn is_removal_request(stanza: &Stanza) -> bool {
     stanza.kind == Kind::Presence(PresenceType::Error)
         && StanzaError::from_stanza(stanza).is_some_and(|error| error.condition == Condition::ResourceConstraint)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn moved_client_awaits_removal_until_the_request_is_acked() {
+        let carol: Jid = "carol@localhost/a".parse().expect("the JID is valid");
+        let mut readers = SlowReaders::default();
+        readers.add(carol.clone(), 2);
+        assert!(readers.is_suspended(&carol));
+
+        let mut update = Update {
+            acked_up_to: Some(1),
+            ..Update::default()
+        };
+        update.delta.removed_sessions.push(carol.clone());
+        readers.update(&update);
+        assert!(!readers.is_suspended(&carol));
+        assert!(readers.is_awaiting_removal(&carol));
+
+        readers.update(&Update {
+            acked_up_to: Some(2),
+            ..Update::default()
+        });
+        assert!(!readers.is_awaiting_removal(&carol));
+    }
+}
