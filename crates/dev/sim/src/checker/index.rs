@@ -258,6 +258,35 @@ impl<'a> Index<'a> {
         self.faults(self.round(at)).contains(&Fault::ClusteringDisabled)
     }
 
+    /// Counts the sessions that resent a message on a standalone node after their resumption had failed on another.
+    /// Standalone nodes do not report broken streams to each other, so such a resend looks like a deliberate repeat.
+    pub(super) fn undetectable_resends(&self, id: &str, sender: Device) -> usize {
+        let mut count = 0;
+        let mut is_standalone = false;
+        let mut is_sent = false;
+        // Only the first login after a transmission is certain to follow a failed resumption.
+        let mut informed_node = None;
+        let mut is_undetectable = false;
+        for (_, event) in self.events {
+            match event {
+                Event::Injected(Fault::ClusteringDisabled) => is_standalone = true,
+                Event::Recovered => is_standalone = false,
+                Event::LoggedIn(device, node) if is_sent && *device == sender => {
+                    let informed = *informed_node.get_or_insert(*node);
+                    is_undetectable = is_standalone && informed != *node;
+                }
+                Event::Sent { message, .. } if message.as_str() == id => {
+                    count += usize::from(is_undetectable);
+                    is_sent = true;
+                    informed_node = None;
+                    is_undetectable = false;
+                }
+                _ => {}
+            }
+        }
+        count
+    }
+
     /// Returns the revocations that may have been in force on any node during `interval`.
     pub(super) fn possible_revocations(&self, interval: Range<Duration>) -> impl Iterator<Item = Revocation> {
         self.revocations

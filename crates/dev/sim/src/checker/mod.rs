@@ -416,7 +416,13 @@ impl Checker<'_> {
                 && (message.is_resent || index.faults(round).into_iter().any(Fault::disturbs_links));
             let events = message.event_ids.len().min(if may_be_purged { 1 } else { usize::MAX });
             let anomaly = match (copies, events) {
-                (2.., _) | (_, 2..) if message.is_resent => Anomaly::DuplicatedResend,
+                (2.., _) | (_, 2..) if message.is_resent => {
+                    let allowed = 1 + index.undetectable_resends(id, message.from);
+                    if copies.max(events) <= allowed {
+                        continue;
+                    }
+                    Anomaly::DuplicatedResend
+                }
                 (2.., _) | (_, 2..) => Anomaly::DuplicatedMessage,
                 (1, 0) if !index.entries(message.to, id).is_empty() => Anomaly::MissingEvent,
                 _ => continue,
