@@ -238,6 +238,29 @@ fn second_archive_entry_or_event_is_duplicate() {
 }
 
 #[test]
+fn standalone_node_may_duplicate_resend_only_if_resumption_failed_elsewhere() {
+    for (fault, recovery, node, expected) in [
+        (Fault::ClusteringDisabled, 20, 3, &[][..]),
+        (Fault::ClusteringDisabled, 20, 2, &[DuplicatedResend]),
+        (Fault::ClusteringDisabled, 12, 3, &[DuplicatedResend]),
+        (Fault::DatabaseSlow, 20, 3, &[DuplicatedResend]),
+    ] {
+        Script::one_message(TO_BOB)
+            .fault(fault, 5, recovery)
+            .at(recovery, Event::Recovered)
+            .at(1, Event::LoggedIn(desktop(Alice), 1))
+            .at(11, Event::LoggedIn(desktop(Alice), 2))
+            .at(13, Event::LoggedIn(desktop(Alice), node))
+            .at(13, sent("a", Alice, TO_BOB))
+            .at(END, archived("a", TO_BOB, "second"))
+            .at(END, emitted("a", "second"))
+            .expect(expected)
+            .at(END, archived("a", TO_BOB, "third"))
+            .expect(&[DuplicatedResend]);
+    }
+}
+
+#[test]
 fn event_may_be_redelivered_but_not_omitted() {
     Script::one_message(TO_BOB).at(END, emitted("a", "a")).expect(&[]);
     Script::one_message(TO_BOB)
