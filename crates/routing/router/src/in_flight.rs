@@ -311,6 +311,12 @@ impl InFlight {
 
     fn release_local(&self, row: LogId, session: u64, is_acknowledged: bool) -> Origins {
         let mut state = self.state.lock();
+        // A replay can outlast its session's connection. A leftover copy would put the row back in flight on resumption,
+        // although the session does not have the message.
+        if let Some(copies) = state.copies.get_mut(&session) {
+            copies.retain(|(copy, _)| *copy != row);
+        }
+
         let Some(entry) = state.rows.get_mut(&row) else {
             return Origins::new();
         };
