@@ -198,8 +198,8 @@ impl MessageDelivery {
             .send_to_recipients(router, flow, account, id, &recipients)
             .by_recipient
         {
-            for session in sessions {
-                account.in_flight().give_back(row, session);
+            for session in &recipients.local {
+                self.forwarder.unlock_messages(session, &[row]);
             }
         }
         true
@@ -221,8 +221,7 @@ impl MessageDelivery {
         let trace = flow.trace;
         let release_message = |session: &Session| {
             if let Some(row) = id.row() {
-                // The row originated on this node, so there is no peer to notify of its release.
-                account.in_flight().give_back(row, session.generation);
+                self.forwarder.unlock_messages(session, &[row]);
             }
         };
         let push = |flow: &mut RoutingState<'_>, session: &Arc<Session>, stanza| {

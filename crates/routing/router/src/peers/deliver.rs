@@ -140,7 +140,11 @@ impl Inbound {
         };
         let is_accepted = router.enqueue_with_hooks(session, delivery, push).is_ok();
         if !is_accepted && let Some(row) = position.row {
-            in_flight.give_back(row, session.generation);
+            let mut origins = in_flight.give_back(row, session.generation);
+            // The caller answers `node` once it has tried all targets.
+            origins.retain(|origin| *origin != (node, 0));
+            self.forwarder
+                .notify_released(&session.account, &origins, row, MessageOutcome::GivenBack);
         }
         is_accepted
     }
