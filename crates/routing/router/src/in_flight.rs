@@ -439,4 +439,6 @@ impl InFlight {
 }
 
 #[cfg(test)]
+mod model_tests;
+#[cfg(test)]
 mod tests;
