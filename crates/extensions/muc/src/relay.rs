@@ -372,17 +372,23 @@ impl Relay {
             // Stale: the relay has already switched to another owner, possibly this node.
             (Payload::NotOwner, _) => {}
             (Payload::Claimed { is_retry }, Some(node)) => self.on_claimed(node, is_retry),
-            (Payload::Moved(moved), _) => self.begin_arrival(moved),
-            (Payload::MovedAway(moved), _) => {
+            (Payload::Moved(moved), _) => self.begin_arrival(moved).await,
+            (Payload::MovedAway(mut moved), _) => {
                 self.forwarded_routes.forget(&moved.session);
-                let may_have_gap =
+                moved.has_gap =
                     self.slow_readers.is_awaiting_removal(&moved.session) || self.has_served_predecessor(&moved);
-                if !may_have_gap && !self.arrivals.defer_confirmation(&moved) {
+                if !self.arrivals.defer_confirmation(&moved) {
                     confirm_delivery(&self.cx, &self.shared, &self.room, moved);
                 }
             }
             (Payload::Delivered(moved), _) => {
+                let has_gap = moved.has_gap && self.arrivals.is_awaiting(&moved);
                 let (stanzas, next_move) = self.arrivals.complete(&moved);
+                if has_gap {
+                    return self
+                        .handle_gap(&moved.session, stanzas, Vec::from_iter(next_move))
+                        .await;
+                }
                 self.send_all(&moved.session, stanzas).await;
                 if let Some(next_move) = next_move {
                     confirm_delivery(&self.cx, &self.shared, &self.room, next_move);
@@ -680,8 +686,7 @@ impl Relay {
                 }
                 let is_withheld =
                     detached.contains(&recipient) && is_withheld_while_detached(&self.cx, &recipient, stanza);
-                if is_withheld || self.slow_readers.is_suspended(&recipient) || self.hold_back(&recipient, stanza).await
-                {
+                if is_withheld || self.should_discard(&recipient, stanza) || self.hold_back(&recipient, stanza).await {
                     continue;
                 }
                 self.backpressure.wait_for(&self.cx, &recipient).await;
@@ -736,11 +741,18 @@ impl Relay {
         }
     }
 
-    /// Asks the room to remove `client` with status 333, and delivers nothing to it in the meantime.
+    /// Asks the room to remove `client` with status 333, and discards its room traffic in the meantime.
     async fn request_removal(&mut self, client: Jid) {
         let removal = ClientStanza::internal(slow_readers::removal_request(&client, &self.room));
         let number = self.forward(removal).await;
         self.slow_readers.add(client, number);
+    }
+
+    /// Returns whether to drop `stanza` because `client` awaits removal. A rejoin does not recover errors, IQs or private
+    /// messages, so only a slow reader loses those.
+    fn should_discard(&self, client: &Jid, stanza: &Stanza) -> bool {
+        let is_recoverable = is_room_traffic(stanza) && stanza.kind != Kind::Presence(PresenceType::Error);
+        self.slow_readers.is_suspended(client) && (is_recoverable || slow_readers::is_slow(&self.cx, client))
     }
 
     async fn send_all(&self, recipient: &Jid, stanzas: Vec<Stanza>) {
@@ -752,7 +764,10 @@ impl Relay {
     }
 
     /// Starts buffering stanzas for a session that has moved here, until its previous node finishes delivering.
-    fn begin_arrival(&mut self, moved: SessionMove) {
+    async fn begin_arrival(&mut self, moved: SessionMove) {
+        if self.arrivals.has_early_gap(&moved) {
+            self.handle_gap(&moved.session, Vec::new(), Vec::new()).await;
+        }
         if !self.arrivals.begin(&moved) {
             return;
         }
@@ -775,7 +790,7 @@ impl Relay {
             return true;
         }
         Box::pin(self.abandon_arrival(session.clone())).await;
-        self.slow_readers.is_suspended(session)
+        self.should_discard(session, stanza)
     }
 
     async fn expire_arrival(&mut self, session: Jid) {
@@ -784,14 +799,25 @@ impl Relay {
         }
     }
 
-    /// Stops waiting for a session's previous node. A local client has to rejoin and catch up from the archive.
+    /// Stops waiting for a session's previous node.
     async fn abandon_arrival(&mut self, session: Jid) {
-        let mut stanzas = self.arrivals.end(&session);
-        if !is_remote(&self.cx, &session) {
+        let (stanzas, next_moves) = self.arrivals.end(&session);
+        self.handle_gap(&session, stanzas, next_moves).await;
+    }
+
+    /// Releases the `stanzas` that follow a possible gap, and reports the gap to the session's next relays. A local
+    /// client has to rejoin and catch up from the archive.
+    async fn handle_gap(&mut self, session: &Jid, mut stanzas: Vec<Stanza>, next_moves: Vec<SessionMove>) {
+        if !is_remote(&self.cx, session) {
             stanzas.retain(|stanza| stanza.kind != Kind::Message(MessageType::Groupchat));
             self.request_removal(session.clone()).await;
         }
-        self.send_all(&session, stanzas).await;
+        self.send_all(session, stanzas).await;
+
+        for mut moved in next_moves {
+            moved.has_gap = true;
+            confirm_delivery(&self.cx, &self.shared, &self.room, moved);
+        }
     }
 }
 

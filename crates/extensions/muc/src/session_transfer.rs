@@ -7,9 +7,11 @@
 //!
 //! Room stanzas may still be in flight through the previous node at that point. To keep them from being overtaken, the
 //! new node's relay buffers later stanzas until the previous node's relay confirms that it has delivered everything.
-//! Without that confirmation the session may have a gap, so it is removed from the room with status 333. A relay
-//! that was serving another session with the same full JID therefore never confirms. Neither does one that has
-//! discarded stanzas and requested the session's removal, since a busy room may handle further moves before that request.
+//! Without that confirmation the session may have a gap, so it is removed from the room with status 333.
+//!
+//! A relay reports a gap in its confirmation if it was serving another session with the same full JID, or has discarded
+//! stanzas. The next relay then requests the removal at once, and passes the gap on if the session has moved again.
+//! Staying silent would stall each later move and join of that JID for a timeout, even those of a new session.
 //!
 //! A session can leave and return before the first confirmation arrives. Each stay then has its own buffer, because the
 //! stanzas in between are on another node.
@@ -18,7 +20,7 @@
 //! different links, so the confirmation follows the older stanzas through that third node.
 
 use std::{
-    collections::{BTreeMap, BTreeSet, VecDeque},
+    collections::{BTreeMap, VecDeque},
     sync::Arc,
     time::Duration,
 };
@@ -181,8 +183,9 @@ pub(crate) fn confirm_when_queued(cx: &Context, shared: &Arc<Shared>, room: &Jid
 pub(crate) struct ArrivalBuffers {
     /// One buffer per unconfirmed move, oldest first. No queue is empty.
     buffers: BTreeMap<Jid, VecDeque<Buffer>>,
-    /// Moves that were confirmed before this node learned of them, or after it gave up on them.
-    early_confirmations: BTreeSet<LogId>,
+    /// Moves that were confirmed before this node learned of them, or after it gave up on them, each with its
+    /// [`SessionMove::has_gap`].
+    early_confirmations: BTreeMap<LogId, bool>,
 }
 
 /// Stanzas held back during one of a session's stays on this node, oldest first.
@@ -199,7 +202,7 @@ struct Buffer {
 impl ArrivalBuffers {
     /// Starts buffering stanzas for a session. Returns `false` if its previous node has already finished delivering.
     pub(crate) fn begin(&mut self, moved: &SessionMove) -> bool {
-        if self.early_confirmations.remove(&moved.id) {
+        if self.early_confirmations.remove(&moved.id).is_some() {
             return false;
         }
 
@@ -221,12 +224,23 @@ impl ArrivalBuffers {
         true
     }
 
+    /// Returns whether the previous node has already reported a gap for a move that has yet to [begin](Self::begin).
+    pub(crate) fn has_early_gap(&self, moved: &SessionMove) -> bool {
+        self.early_confirmations.get(&moved.id) == Some(&true)
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
         self.buffers.is_empty() && self.early_confirmations.is_empty()
     }
 
     pub(crate) fn contains(&self, session: &Jid) -> bool {
         self.buffers.contains_key(session)
+    }
+
+    /// Returns whether `moved` is its session's oldest unconfirmed move.
+    pub(crate) fn is_awaiting(&self, moved: &SessionMove) -> bool {
+        let oldest = self.buffers.get(&moved.session).and_then(VecDeque::front);
+        oldest.is_some_and(|buffer| buffer.move_id == moved.id)
     }
 
     /// Returns whether the session's oldest unconfirmed move has timed out.
@@ -263,8 +277,8 @@ impl ArrivalBuffers {
 
     /// Confirms a move. Returns the stanzas that were waiting for it, and the move to confirm after delivering them.
     pub(crate) fn complete(&mut self, moved: &SessionMove) -> (Vec<Stanza>, Option<SessionMove>) {
-        if let Some(buffers) = self.buffers.get_mut(&moved.session)
-            && buffers.front().is_some_and(|oldest| oldest.move_id == moved.id)
+        if self.is_awaiting(moved)
+            && let Some(buffers) = self.buffers.get_mut(&moved.session)
             && let Some(oldest) = buffers.pop_front()
         {
             if buffers.is_empty() {
@@ -276,7 +290,7 @@ impl ArrivalBuffers {
         if self.early_confirmations.len() >= MAX_EARLY_CONFIRMATIONS {
             self.early_confirmations.pop_first();
         }
-        self.early_confirmations.insert(moved.id);
+        self.early_confirmations.insert(moved.id, moved.has_gap);
         (Vec::new(), None)
     }
 
@@ -288,10 +302,12 @@ impl ArrivalBuffers {
         }
     }
 
-    /// Stops buffering for `session` and returns the buffered stanzas.
-    pub(crate) fn end(&mut self, session: &Jid) -> Vec<Stanza> {
+    /// Stops buffering for `session` and returns the buffered stanzas, and the moves that await confirmation.
+    pub(crate) fn end(&mut self, session: &Jid) -> (Vec<Stanza>, Vec<SessionMove>) {
         let buffers = self.buffers.remove(session).unwrap_or_default();
-        buffers.into_iter().flat_map(|buffer| buffer.stanzas).collect()
+        let next_moves = buffers.iter().filter_map(|buffer| buffer.next_move.clone()).collect();
+        let stanzas = buffers.into_iter().flat_map(|buffer| buffer.stanzas).collect();
+        (stanzas, next_moves)
     }
 }
 
@@ -308,6 +324,7 @@ mod tests {
             session: session.clone(),
             to: 1,
             bound_at: None,
+            has_gap: false,
         }
     }
 
@@ -329,7 +346,7 @@ mod tests {
             arrivals.begin(&moved(&dave, 3)),
             "a confirmation applies to only one move"
         );
-        assert!(arrivals.end(&dave).is_empty());
+        assert!(arrivals.end(&dave).0.is_empty());
     }
 
     #[test]

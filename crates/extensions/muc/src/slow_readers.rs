@@ -66,7 +66,7 @@ impl SlowReaders {
         self.pending_removals.insert(client, removal);
     }
 
-    /// Returns whether nothing may be delivered to `client`.
+    /// Returns whether no room traffic may be delivered to `client`.
     pub(crate) fn is_suspended(&self, client: &Jid) -> bool {
         self.pending_removals
             .get(client)

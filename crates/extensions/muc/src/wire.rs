@@ -11,7 +11,7 @@
 //! | [`Payload::Moved`] | owner | Assigns a session to the receiving node. |
 //! | [`Payload::MovedAway`] | owner | Follows the last update for a session on its previous node. |
 //! | [`Payload::Forwarded`] | the session's previous node | Follows the stanzas for a session that has moved on to a third node. |
-//! | [`Payload::Delivered`] | the previous or the third node | Confirms that all earlier stanzas were delivered. |
+//! | [`Payload::Delivered`] | the previous or the third node | Confirms that all earlier stanzas were delivered, or reports a gap. |
 
 use protocol::{Jid, Stanza};
 use router::MAX_SERVICE_MESSAGE;
@@ -81,6 +81,8 @@ pub(crate) struct SessionMove {
     pub(crate) to: u64,
     /// The session's bind time in Unix milliseconds, if it expects to continue where the previous relay left off.
     pub(crate) bound_at: Option<i64>,
+    /// Set in a confirmation if the session may have missed stanzas on an earlier relay.
+    pub(crate) has_gap: bool,
 }
 
 /// A client's stanza, forwarded to the owner node.
@@ -326,6 +328,7 @@ mod tests {
             session: room.clone(),
             to: 7,
             bound_at: Some(11),
+            has_gap: false,
         };
         for payload in [
             Payload::Update(update),

@@ -94,6 +94,7 @@ impl Room {
             session: session.clone(),
             to: node,
             bound_at: None,
+            has_gap: false,
         };
         self.send(node, Payload::Moved(moved.clone()));
         self.send(from, Payload::MovedAway(moved));

@@ -386,6 +386,7 @@ impl Room {
             session: session.clone(),
             to: node,
             bound_at,
+            has_gap: false,
         };
         let is_orderly = self.is_alive(from);
         if is_orderly {
