@@ -384,6 +384,32 @@ mod tests {
     }
 
     #[test]
+    fn early_confirmation_keeps_its_gap() {
+        let carol: Jid = "carol@localhost/a".parse().unwrap();
+        for has_gap in [false, true] {
+            let mut arrivals = ArrivalBuffers::default();
+            arrivals.complete(&SessionMove {
+                has_gap,
+                ..moved(&carol, 1)
+            });
+            assert_eq!(arrivals.has_early_gap(&moved(&carol, 1)), has_gap);
+            assert!(!arrivals.begin(&moved(&carol, 1)));
+            assert!(arrivals.is_empty());
+        }
+    }
+
+    #[test]
+    fn abandoned_stays_return_their_deferred_moves() {
+        let carol: Jid = "carol@localhost/a".parse().unwrap();
+        let mut arrivals = ArrivalBuffers::default();
+        for id in [1, 3] {
+            assert!(arrivals.begin(&moved(&carol, id)));
+            assert!(arrivals.defer_confirmation(&moved(&carol, id + 1)));
+        }
+        assert_eq!(arrivals.end(&carol).1, [moved(&carol, 2), moved(&carol, 4)]);
+    }
+
+    #[test]
     fn buffer_is_bounded() {
         let carol: Jid = "carol@localhost/a".parse().unwrap();
         let stanza = Stanza::message(MessageType::Groupchat);
