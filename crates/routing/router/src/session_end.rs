@@ -134,6 +134,7 @@ impl Router {
 /// Defers a session's teardown while this node is fenced. The other local sessions stay open and need its unavailable
 /// presence, and so do the peers unless they declare this node dead.
 fn end_when_active(router: Arc<Router>, session: Arc<Session>, undelivered: VecDeque<Delivery>) {
+    let peers = router.cluster_state().peers();
     tokio::spawn(async move {
         let has_recovered = router.membership().wait_for_recovery().await;
         // If the full JID is now bound on a peer, an announcement would be attributed to that session.
@@ -149,6 +150,11 @@ fn end_when_active(router: Arc<Router>, session: Arc<Session>, undelivered: VecD
             .presence
             .on_ended_while_fenced(&router.context(), &session);
         router.directory().remove(&session);
+        // A pending bind can complete while this node resyncs after a rejoin. Its entry belongs to the new incarnation,
+        // so the peers did not drop it with the previous one.
+        if peers.is_active() {
+            peers.withdraw(session.jid.clone(), session.generation).await;
+        }
         session.set_ended(&router);
     });
 }
