@@ -338,7 +338,10 @@ impl Membership {
                     self.session_table.sync_published(session, &entry).await;
                     return PublishResult::Published;
                 }
-                Err(PublishError::Taken(other)) if other.is_same(&entry) => return PublishResult::Published,
+                Err(PublishError::Taken(other)) if other.is_same(&entry) => {
+                    self.session_table.sync_published(session, &other).await;
+                    return PublishResult::Published;
+                }
                 Err(PublishError::Taken(other)) if self.device_hooks.yield_to_adopted(session, &other) => {
                     return PublishResult::Displaced;
                 }

@@ -78,6 +78,9 @@ impl SessionTable {
     async fn displace_local(&self, full_jid: &Jid, generation: u64, policy: Policy) -> DisplaceReply {
         let session = self.directory.find(full_jid);
         let Some(session) = session.filter(|session| session.generation == generation) else {
+            // The caller retries at once, so an entry that has outlived its session must be gone by then.
+            let peers = self.cluster_state.peers();
+            peers.withdraw(full_jid.clone(), generation).await;
             return DisplaceReply::Ended;
         };
         match displace(&session, policy.into()).await {
@@ -104,8 +107,13 @@ impl SessionTable {
                 Err(PublishError::Taken(other)) if other.is_same(&entry) => return Ok(()),
                 Err(PublishError::Taken(other)) if other.node != entry.node => return Err(Ok(*other)),
                 Err(_) if Instant::now() >= deadline => return Err(Err(cluster_unavailable())),
-                // An earlier local session has ended, but the cluster has yet to remove its entry.
-                Err(PublishError::Taken(_)) => tokio::time::sleep(WITHDRAWAL_DELAY).await,
+                // An earlier local session has ended, but the cluster has yet to remove its entry. Withdraw it
+                // again, because an undecided publish can commit after the first withdrawal.
+                Err(PublishError::Taken(other)) => {
+                    let peers = self.cluster_state.peers();
+                    peers.withdraw(session.jid.clone(), other.generation).await;
+                    tokio::time::sleep(WITHDRAWAL_DELAY).await;
+                }
                 Err(PublishError::Ended | PublishError::Undecided) => tokio::time::sleep(PUBLISH_RETRY_DELAY).await,
             }
         }
