@@ -343,6 +343,56 @@ async fn rejected_login_over_limit_leaves_no_directory_entry() {
 }
 
 #[tokio::test]
+async fn session_abandoned_during_rejoin_is_withdrawn() {
+    let cluster = ClusterHarness::open(2).await;
+    let router = &cluster.harness(1).router;
+    let account = cluster.harness(1).account("romeo@localhost").await;
+    let bind = router.bind(&account, jid(FULL), client_info(), ConflictPolicy::Kick);
+    let session = bind.await.expect("bind failed");
+    cluster.settle().await;
+    cluster.kill(1).await;
+    router.membership().abandon_sessions();
+
+    let mut join = Box::pin(cluster.join(1));
+    assert!(poll_fn(|cx| Poll::Ready(join.as_mut().poll(cx))).await.is_pending());
+    assert!(!router.is_active(), "the node should be resyncing");
+
+    // Publish as a pending bind would on its next retry.
+    router
+        .cluster_state()
+        .peers()
+        .publish(session.entry())
+        .await
+        .expect("publish failed");
+    router.end(&session, VecDeque::new()).await;
+    join.await;
+    session.ended().await;
+
+    assert!(!cluster.harness(2).router.session_table().is_bound(&jid(FULL)));
+}
+
+#[tokio::test]
+async fn entry_without_session_does_not_block_bind() {
+    for node in [1, 2] {
+        let cluster = ClusterHarness::open(2).await;
+        let owner = &cluster.harness(1).router;
+        let account = cluster.harness(1).account("romeo@localhost").await;
+        let unbound = owner.session_table().new_session(jid(FULL), &account, client_info());
+        owner
+            .cluster_state()
+            .peers()
+            .publish(unbound.entry())
+            .await
+            .expect("publish failed");
+
+        let router = &cluster.harness(node).router;
+        let account = cluster.harness(node).account("romeo@localhost").await;
+        let bind = router.bind(&account, jid(FULL), client_info(), ConflictPolicy::Kick);
+        assert!(bind.await.is_ok(), "node {node}");
+    }
+}
+
+#[tokio::test]
 async fn immediate_reconnect_waits_for_old_session_to_be_withdrawn() {
     let cluster = ClusterHarness::open(2).await;
     let harness = cluster.harness(1);
