@@ -75,6 +75,19 @@ mod regressions {
         approval_during_pep_publish: "12200",
         adoption_races_with_login: "12372",
         resumption_fails_on_fenced_node: "12390",
+        stored_rival_takes_over: "13186",
+        room_message_for_closing_session: "13337",
+        presence_outlasts_transfer: "13682",
+        resend_after_missed_block: "13728",
+        transfer_during_capabilities_query: "13936",
+        holder_of_locked_row_disconnects: "20112 --churn 5",
+        pep_writer_changes: "20141 --churn 5",
+        login_during_quota_check: "20287 --churn 5",
+        holder_of_locked_row_logs_out: "30007 --churn 10",
+        move_while_awaiting_removal: "30101 --churn 10",
+        resend_to_standalone_node: "30124 --churn 10",
+        unconfirmed_move_delays_successor: "30202 --churn 10",
+        bind_outlasts_abandoned_session: "30234 --churn 10",
     }
 }
 
