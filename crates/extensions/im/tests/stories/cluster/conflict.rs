@@ -10,7 +10,8 @@ use std::{
 };
 
 use protocol::{Condition, StreamCondition};
-use router::{ClientInfo, ConflictPolicy, InboxEvent, Router, Session};
+use router::{ClientInfo, ConflictPolicy, Context, InboxEvent, ResyncHandler, Router, Session, StaleSet, async_trait};
+use storage::{Invalidation, StorageError};
 use testkit::{test_cluster::ClusterHarness, test_router::jid};
 
 use crate::cluster::offline::{ids, with_remote_sequencer};
@@ -342,6 +343,18 @@ async fn rejected_login_over_limit_leaves_no_directory_entry() {
     );
 }
 
+/// Stalls the resync for as long as its mutex is locked.
+#[derive(Default)]
+struct ResyncGate(tokio::sync::Mutex<()>);
+
+#[async_trait]
+impl ResyncHandler for ResyncGate {
+    async fn resync(&self, _: &Context, _: &StaleSet) -> Result<(), StorageError> {
+        drop(self.0.lock().await);
+        Ok(())
+    }
+}
+
 #[tokio::test]
 async fn session_abandoned_during_rejoin_is_withdrawn() {
     let cluster = ClusterHarness::open(2).await;
@@ -353,6 +366,11 @@ async fn session_abandoned_during_rejoin_is_withdrawn() {
     cluster.kill(1).await;
     router.membership().abandon_sessions();
 
+    let gate = Arc::new(ResyncGate::default());
+    let stall = gate.0.lock().await;
+    let context = router.context();
+    context.resync().register(gate.clone());
+    context.resync().request(Invalidation::Everything);
     let mut join = Box::pin(cluster.join(1));
     assert!(poll_fn(|cx| Poll::Ready(join.as_mut().poll(cx))).await.is_pending());
     assert!(!router.is_active(), "the node should be resyncing");
@@ -365,8 +383,9 @@ async fn session_abandoned_during_rejoin_is_withdrawn() {
         .await
         .expect("publish failed");
     router.end(&session, VecDeque::new()).await;
-    join.await;
     session.ended().await;
+    drop(stall);
+    join.await;
 
     assert!(!cluster.harness(2).router.session_table().is_bound(&jid(FULL)));
 }
