@@ -79,16 +79,17 @@ impl PendingDeliveries {
         }
     }
 
-    /// Deletes messages from the log, including the archive, and returns the number deleted.
+    /// Deletes messages from the log, including the archive, and returns the number deleted. Tombstones remain, so
+    /// that a resend is still recognized as a duplicate.
     #[crate::boxed]
     pub async fn delete_messages(&self, ids: &[LogId]) -> Result<u64, StorageError> {
         self.log.flush().await?;
+        let now = self.log.clock().now();
         let mut deleted = 0;
         for batch in ids.chunks(ROWS_PER_BATCH.into()) {
             let mut tx = self.db.begin().await?;
             for id in batch {
-                tx.unindex_message(*id).await?;
-                deleted += tx.execute("DELETE FROM message_log WHERE id = ?", args![*id]).await?;
+                deleted += u64::from(tx.discard_message(*id, now).await?);
             }
             tx.commit().await?;
             tokio::time::sleep(PAUSE).await;

@@ -8,6 +8,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 
 use super::page::{PageSize, page_columns};
+use super::tombstone::TOMBSTONE_KIND;
 use super::{Log, LogOwner, LogPage, StoredMessage};
 use crate::db::{Row, Sql, Value, args};
 use crate::{DatabaseKind, LogId, StorageError};
@@ -223,10 +224,10 @@ impl Log {
     /// Fails if the database is unavailable.
     #[crate::boxed]
     pub async fn is_catch_up_anchor(&self, owner: LogOwner, id: LogId) -> Result<bool, StorageError> {
-        const OWNER: &str = "SELECT owner_kind, owner_id FROM message_log WHERE id = ?";
+        const OWNER: &str = "SELECT owner_kind, owner_id FROM message_log WHERE id = ? AND owner_kind <> ?";
         const MAX_CLOCK_SKEW: Duration = Duration::from_secs(5);
         const MIN_RETENTION: Duration = Duration::from_hours(24);
-        if let Some(row) = self.db.row(OWNER, args![id]).await? {
+        if let Some(row) = self.db.row(OWNER, args![id, TOMBSTONE_KIND]).await? {
             return Ok((row.int(0)?, row.int(1)?) == owner.columns());
         }
 

@@ -267,7 +267,9 @@ impl BatchExecutor {
         let stored = stored
             .map(|stored| StoredMessage::read(message.owner, &stored))
             .transpose()?;
-        if !stored.is_some_and(|stored| stored.peer == message.peer && stored.stanza == message.stanza) {
+        let is_stored = stored.is_some_and(|stored| stored.peer == message.peer && stored.stanza == message.stanza);
+        // A block may have discarded the row since the attempt that stored it.
+        if !is_stored && !tx.has_tombstone(message.owner, message.id).await? {
             return Ok(false);
         }
         tx.replication_barrier().await?;

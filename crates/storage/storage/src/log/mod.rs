@@ -11,6 +11,7 @@
 //!   `executor`, which uses `multi_row` for SQLite and MySQL and `postgres` for PostgreSQL. Imports use `backfill`
 //!   instead.
 //! - Conditional writes: `provenance` detects duplicates, and `fence` rejects the rows of former cluster members.
+//!   `tombstone` keeps the provenance of messages that a block discards.
 //! - Reading: `read` serves offline messages and `archive` serves MAM queries, with byte-limited pagination from
 //!   `page`. `full_text` provides search, and `sender_ids` finds messages by sender-assigned ID.
 //! - Cleanup: `expiry` deletes expired messages, `retention` and `sweep` enforce archive retention, and
@@ -34,6 +35,7 @@ mod row;
 mod sender_ids;
 mod stranger_quota;
 mod sweep;
+mod tombstone;
 mod writer;
 
 use std::future::Future;

@@ -3,6 +3,7 @@
 //! SQL can only limit the row count, and any row may hold a maximum-size stanza. The page query therefore omits large
 //! stanzas, which are then fetched one at a time until the page is full.
 
+use super::tombstone::TOMBSTONE_KIND;
 use super::{Log, LogOwner, PageEnd, StoredMessage};
 use crate::db::{Row, args};
 use crate::{LogId, StorageError};
@@ -105,10 +106,10 @@ impl Log {
     /// Decodes a [`page_columns`] row, fetching its stanza if that was omitted. Returns `None` if the message has been
     /// deleted in the meantime.
     pub(super) async fn read_row(&self, owner: LogOwner, row: &Row) -> Result<Option<StoredMessage>, StorageError> {
-        const STANZA: &str = "SELECT stanza FROM message_log WHERE id = ?";
+        const STANZA: &str = "SELECT stanza FROM message_log WHERE id = ? AND owner_kind <> ?";
         let mut stanza = row.maybe_bytes(4)?;
         if stanza.is_none() {
-            let found = self.db.row(STANZA, args![row.log_id(0)?]).await?;
+            let found = self.db.row(STANZA, args![row.log_id(0)?, TOMBSTONE_KIND]).await?;
             stanza = found.map(|found| found.bytes(0)).transpose()?;
         }
         stanza

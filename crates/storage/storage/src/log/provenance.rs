@@ -1,12 +1,13 @@
 //! Duplicate detection for messages that a node retries or a client resends.
 //!
 //! Provenance is stored in the message's row and deleted with it. An unarchived message is therefore recognized only
-//! until it has been delivered.
+//! until it has been delivered. A message that a block discards leaves its provenance behind (see `tombstone`).
 
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use super::tombstone::TOMBSTONE_KIND;
 use super::{Log, LogOwner};
 use crate::db::{ROWS_PER_STATEMENT, Reader, Sql, Value, repeat_rows};
 use crate::{LogId, StorageError};
@@ -114,13 +115,15 @@ impl Log {
     }
 }
 
-/// Selects an owner's recent rows by receipt or fingerprint. Every row is in one of the two indexes that this scans.
+/// Selects an owner's recent archived rows, unarchived rows and tombstones by receipt or fingerprint.
 macro_rules! select_candidates {
     ($archive_hint:literal, $undelivered_hint:literal) => {
         concat!(
             select_candidates!($archive_hint => "archived = 1"),
             " UNION ALL ",
-            select_candidates!($undelivered_hint => "delivered = 0 AND archived = 0")
+            select_candidates!($undelivered_hint => "delivered = 0 AND archived = 0"),
+            " UNION ALL ",
+            select_candidates!($undelivered_hint => "delivered = 0")
         )
     };
     ($hint:literal => $condition:literal) => {
@@ -152,6 +155,8 @@ pub(super) async fn find_stored(
         ),
     );
     let (kind, owner_id) = owner.columns();
+    let message_key = [Value::from(kind), Value::from(owner_id)];
+    let tombstone_key = [Value::from(TOMBSTONE_KIND), Value::from(owner.tombstone_owner_id())];
     let mut found = Vec::with_capacity(messages.len());
     for chunk in messages.chunks(ROWS_PER_STATEMENT) {
         let columns: Vec<_> = chunk.iter().map(Provenance::encode).collect();
@@ -164,10 +169,13 @@ pub(super) async fn find_stored(
             }
         }
         let start = chunk.iter().map(Provenance::window_start).min().unwrap_or(LogId::MIN);
-        let mut values = vec![Value::from(kind), Value::from(owner_id), Value::from(start)];
-        values.extend(receipts);
-        values.extend(fingerprints);
-        values.extend_from_within(..);
+        let mut values = Vec::new();
+        for key in [message_key, message_key, tombstone_key] {
+            values.extend(key);
+            values.push(Value::from(start));
+            values.extend(receipts);
+            values.extend(fingerprints);
+        }
 
         let mut candidates = Vec::new();
         for row in reader.rows(CANDIDATES, &values).await? {

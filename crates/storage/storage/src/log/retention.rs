@@ -8,6 +8,7 @@ use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use super::sweep::DELETE_BATCH_ROWS;
+use super::tombstone::TOMBSTONE_KIND;
 use super::{Log, LogOwner, StoredMessage};
 use crate::db::{Row, Sql, Transaction, args};
 use crate::{AccountId, ArchiveLimits, LogId, StorageError};
@@ -63,14 +64,15 @@ impl ArchiveWithLimits {
 }
 
 impl Transaction {
-    /// Deletes all of an account's messages.
+    /// Deletes all of an account's messages and tombstones.
     pub(crate) async fn delete_account_messages(&mut self, account: AccountId) -> Result<(), StorageError> {
         const DELETE: &str =
             "DELETE FROM message_log WHERE owner_kind = ? AND owner_id = ? AND (delivered = 0 OR archived = 1)";
         let owner = LogOwner::from(account);
         let (kind, owner_id) = owner.columns();
         self.unindex_messages_up_to(owner, LogId::from_raw(i64::MAX)).await?;
-        self.execute(DELETE, args![kind, owner_id]).await.map(|_| ())
+        self.execute(DELETE, args![kind, owner_id]).await?;
+        self.execute(DELETE, args![TOMBSTONE_KIND, owner_id]).await.map(|_| ())
     }
 }
 

@@ -55,7 +55,7 @@ pub struct StoredMessage {
 }
 
 impl LogOwner {
-    /// Returns the `owner_kind` and `owner_id` column values.
+    /// Returns the `owner_kind` and `owner_id` column values. Kind 3 is reserved for tombstones.
     pub(crate) fn columns(self) -> (i64, i64) {
         match self {
             Self::Account(account) => (0, account.get()),
