@@ -273,25 +273,6 @@ impl Account {
         Ok(cached.jids.iter().any(|jid| !stored.contains(jid.as_str())))
     }
 
-    /// Invalidates the profile if the database has a block that this node has not heard of. This costs one query, or
-    /// none on a standalone node.
-    pub(crate) async fn detect_missed_block(&self, storage: &Storage) -> Result<(), StorageError> {
-        let Some(profile) = self.loaded_profile() else {
-            return Ok(());
-        };
-        if self.cluster_state.as_ref().is_none_or(|state| state.is_standalone()) {
-            return Ok(());
-        }
-
-        let stored = storage.blocking().list(self.id).await?;
-        let blocked = profile.blocked.load_full();
-        let cached: HashSet<&str> = blocked.addresses().collect();
-        if stored.iter().any(|jid| !cached.contains(jid.as_str())) {
-            self.invalidate_profile();
-        }
-        Ok(())
-    }
-
     fn is_backing_off(&self, storage: &Storage) -> bool {
         let has_timed_out = self
             .reload_timed_out_at

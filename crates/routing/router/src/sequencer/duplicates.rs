@@ -2,16 +2,13 @@
 //!
 //! A row moves from some node's write queue to the database, so searching in that order cannot miss it. No new row can
 //! appear meanwhile, because the caller has the account's turn.
-//!
-//! A row can disappear, because blocking its sender deletes it if it is undelivered. The block is committed first, so
-//! reading the blocklist after the log finds one or the other.
 
 use std::{collections::HashSet, mem, time::Duration};
 
 use storage::{AccountId, Provenance};
 use tokio::time::timeout;
 
-use crate::{Account, MessageIdentity, Router, peers::frame::FindQueued};
+use crate::{MessageIdentity, Router, peers::frame::FindQueued};
 
 /// Long enough for a silent peer to be declared dead, which fences its queued rows.
 const PEER_TIMEOUT: Duration = Duration::from_secs(7);
@@ -29,13 +26,8 @@ pub(super) enum Lookup {
     Committed,
 }
 
-/// Returns one result per message. `recipient` is the cached account, if any of the messages is addressed to it.
-pub(super) async fn look_up(
-    router: &Router,
-    account: AccountId,
-    recipient: Option<&Account>,
-    messages: Vec<Provenance>,
-) -> Vec<Lookup> {
+/// Returns one result per message.
+pub(super) async fn look_up(router: &Router, account: AccountId, messages: Vec<Provenance>) -> Vec<Lookup> {
     let log = router.storage.log();
     let request = FindQueued { account, messages };
     let peers = router.cluster_state.peers();
@@ -51,12 +43,6 @@ pub(super) async fn look_up(
         && let Ok(Ok(rows)) = timeout(DATABASE_TIMEOUT, log.find_duplicates(account.into(), &request.messages)).await
     {
         mark(&mut results, rows.iter().map(Option::is_some), Lookup::Committed);
-        if let Some(recipient) = recipient
-            && results.contains(&Lookup::New)
-        {
-            // Chat continues with the cached blocklist if the database has just failed.
-            _ = timeout(DATABASE_TIMEOUT, recipient.detect_missed_block(&router.storage)).await;
-        }
     }
     results
 }

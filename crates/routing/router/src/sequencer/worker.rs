@@ -97,12 +97,7 @@ fn next_step(router: &Arc<Router>, account: &Jid) -> Step {
 
 async fn look_up(router: &Arc<Router>, account: &Jid, jobs: Vec<Job>) {
     let messages = jobs.iter().map(|job| job.submission.identity.provenance).collect();
-    let recipient = if jobs.iter().any(|job| matches!(job.submission.role, Role::Recipient(_))) {
-        router.accounts.get_cached(account.as_str())
-    } else {
-        None
-    };
-    let results = duplicates::look_up(router, jobs[0].submission.account, recipient.as_deref(), messages).await;
+    let results = duplicates::look_up(router, jobs[0].submission.account, messages).await;
     // The node that stored an original may have failed before announcing it.
     if results.contains(&Lookup::Committed)
         && let Some(account) = router.accounts.get_cached(account.as_str())
