@@ -9,6 +9,8 @@ use crate::Fixture;
 
 on_every_database!(
     duplicates_are_stored_once,
+    discarded_message_is_still_deduplicated,
+    tombstones_expire_and_are_deleted_with_account,
     fenced_member_cannot_write,
     new_group_fences_only_earlier_groups,
     rejoining_preserves_queued_rows,
@@ -99,6 +101,68 @@ async fn duplicates_are_stored_once(fx: Fixture) {
         let found = log.find_duplicates(account.into(), &[original, sent(4, false)]).await;
         assert_eq!(found.unwrap(), [Some(expected[0].id), None]);
     }
+}
+
+/// Stores an archived message, and discards it as a block does.
+async fn store_and_discard(fx: &Fixture, account: AccountId) -> (StoredMessage, WriteConditions) {
+    let row = StoredMessage {
+        is_archived: true,
+        ..fx.message(account, "hi")
+    };
+    let conditions = WriteConditions {
+        provenance: Provenance::new(row.id),
+        writer: None,
+        unless_duplicate: false,
+    };
+    let outcome = append(fx.storage.log(), row.clone(), conditions);
+    for expected in [1, 0] {
+        let deleted = fx.storage.pending_deliveries().delete_messages(&[row.id]).await;
+        assert_eq!(deleted.unwrap(), expected);
+    }
+    outcome.await.unwrap().unwrap();
+    (row, conditions)
+}
+
+async fn discarded_message_is_still_deduplicated(fx: Fixture) {
+    let juliet = fx.account("juliet").await;
+    let log = fx.storage.log();
+    let (row, conditions) = store_and_discard(&fx, juliet).await;
+    log.acknowledge(juliet, [row.id]);
+    log.flush().await.unwrap();
+
+    let found = log.find_duplicates(juliet.into(), &[conditions.provenance]).await;
+    assert_eq!(found.unwrap(), [Some(row.id)]);
+
+    // The writer repeats a commit whose outcome is unknown, and the origin resubmits the message.
+    append(log, row.clone(), conditions).await.unwrap().unwrap();
+    let resubmitted = WriteConditions {
+        unless_duplicate: true,
+        ..conditions
+    };
+    append(log, fx.message(juliet, "hi"), resubmitted)
+        .await
+        .unwrap()
+        .unwrap();
+
+    assert_eq!(log.usage(juliet.into()).await.unwrap().rows, 0);
+    assert_eq!(log.get(juliet.into(), row.id).await.unwrap(), None);
+    assert!(log.archive_ends(juliet.into()).await.unwrap().is_none());
+    assert!(log.is_catch_up_anchor(juliet.into(), row.id).await.unwrap());
+}
+
+async fn tombstones_expire_and_are_deleted_with_account(fx: Fixture) {
+    let juliet = fx.account("juliet").await;
+    let rosaline = fx.account("rosaline").await;
+    let log = fx.storage.log();
+    store_and_discard(&fx, juliet).await;
+    store_and_discard(&fx, rosaline).await;
+
+    fx.storage.accounts().delete(rosaline).await.unwrap();
+    log.flush().await.unwrap();
+    assert_eq!(log.delete_expired().await.unwrap(), 0);
+
+    fx.time.advance_by(storage::days(2));
+    assert_eq!(log.delete_expired().await.unwrap(), 1);
 }
 
 async fn fenced_member_cannot_write(fx: Fixture) {
