@@ -354,14 +354,18 @@ impl AbsentMembers {
         let Some(feature) = router.features().providers().message_store.as_deref() else {
             return Ok(());
         };
+        let cx = router.context();
+        let fits_quota = feature.reserve_quota(&cx, account, message).await?;
         let message = UndeliveredMessage {
             stanza: message.clone(),
             ack_guard: None,
-            fits_quota: None,
+            fits_quota,
             needs_sent_event: false,
             turn: None,
         };
-        feature.store_message(&router.context(), Some(account), message).await?;
+        if feature.store_message(&cx, Some(account), message)?.is_some() {
+            cx.trigger_replay(account).await;
+        }
         Ok(())
     }
 

@@ -243,6 +243,16 @@ impl Context {
         forwarder.flush_archive(owner, reader).await
     }
 
+    /// Returns whether [`Self::flush_archive`] would wait for a thread that is routing a stanza. For tests.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_routing_to(&self, account: &Jid) -> bool {
+        self.router
+            .cluster_state()
+            .remote_sessions
+            .has_senders(account.bare_str())
+    }
+
     /// Releases rows that were locked for a session but not delivered to it.
     pub fn unlock_messages(&self, session: &Session, rows: &[LogId]) {
         self.router.forwarder.unlock_messages(session, rows);

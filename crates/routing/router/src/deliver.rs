@@ -178,23 +178,24 @@ impl MessageDelivery {
             return Ok(());
         }
 
-        let mut outcome = self.deliver_to_sessions(router, flow, account.as_ref(), to)?;
-        let mut fits_quota = flow.is_quota_charged.then_some(true);
-        if matches!(outcome, DeliveryOutcome::Undelivered)
-            && fits_quota.is_none()
+        let mut outcome = DeliveryOutcome::Undelivered;
+        let mut fits_quota = true;
+        if !flow.is_quota_charged
             && flow.stanza.kind != Kind::Message(MessageType::Groupchat)
             && let Some(account) = &account
             && let Some(store) = self.features.providers().message_store.as_deref()
         {
-            fits_quota = store.reserve_quota(&router.context(), account, &flow.stanza).await?;
-            // A session that appeared during the wait may have read the archive already, and expects the rest live.
-            if fits_quota == Some(true) {
-                outcome = self.deliver_to_sessions(router, flow, Some(account), to)?;
+            outcome = self.deliver_to_sessions(router, flow, Some(account), to)?;
+            if matches!(outcome, DeliveryOutcome::Undelivered) {
+                fits_quota = store.reserve_quota(&router.context(), account, &flow.stanza).await?;
             }
+        }
+        if matches!(outcome, DeliveryOutcome::Undelivered) {
+            outcome = self.deliver_or_store(router, flow, account.as_ref(), to, fits_quota)?;
         }
 
         match (outcome, account) {
-            (DeliveryOutcome::Done, None) => Ok(()),
+            (_, None) | (DeliveryOutcome::Undelivered, _) => Ok(()),
             (DeliveryOutcome::Done, Some(account)) => {
                 flow.finish_delivery(router, &account);
                 Ok(())
@@ -211,14 +212,16 @@ impl MessageDelivery {
                 self.replayer.trigger_replay(router, &account).await;
                 Ok(())
             }
-            // XEP-0160 §3: this copy was for one occupant's session, and the offline queue would replay it to other
-            // devices. A bounce could make the room remove a session that continues on another node.
-            (DeliveryOutcome::Undelivered, _) if flow.stanza.kind == Kind::Message(MessageType::Groupchat) => {
-                self.tracer.trace_flow(flow, Step::NotStored);
+            (DeliveryOutcome::Offline(row), Some(account)) => {
+                if row.is_some() {
+                    self.replayer.trigger_replay(router, &account).await;
+                }
+                self.carbons.copy_undelivered(router, flow, &account, row).await;
+                if row.is_some() {
+                    router.device_hooks.stored_offline(flow, &account);
+                    flow.finish_delivery(router, &account);
+                }
                 Ok(())
-            }
-            (DeliveryOutcome::Undelivered | DeliveryOutcome::StoredOnly(_), account) => {
-                self.store_undelivered(router, flow, account, fits_quota).await
             }
         }
     }
@@ -278,15 +281,32 @@ impl MessageDelivery {
         }
     }
 
-    /// Passes a message to offline storage, or bounces it if no feature provides offline storage. Connected clients
-    /// that are unavailable or have a negative priority may still get carbons.
-    async fn store_undelivered(
+    /// Routes a message for the last time, and passes it to offline storage if no session accepts it. Bounces it if no
+    /// feature provides offline storage.
+    ///
+    /// One routing guard covers both steps, so a session that the route misses finds the row in its next archive query.
+    fn deliver_or_store(
         &self,
         router: &Arc<Router>,
         flow: &mut RoutingState<'_>,
-        account: Option<Arc<Account>>,
-        fits_quota: Option<bool>,
-    ) -> Result<(), StanzaError> {
+        account: Option<&Arc<Account>>,
+        to: &Jid,
+        fits_quota: bool,
+    ) -> Result<DeliveryOutcome, StanzaError> {
+        let _guard = self.cluster_state.routing_guard(to.bare_str());
+        if fits_quota {
+            let outcome = self.deliver_to_sessions(router, flow, account, to)?;
+            if !matches!(outcome, DeliveryOutcome::Undelivered) {
+                return Ok(outcome);
+            }
+        }
+        // XEP-0160 §3: this copy was for one occupant's session, and the offline queue would replay it to other
+        // devices. A bounce could make the room remove a session that continues on another node.
+        if flow.stanza.kind == Kind::Message(MessageType::Groupchat) {
+            self.tracer.trace_flow(flow, Step::NotStored);
+            return Ok(DeliveryOutcome::Undelivered);
+        }
+
         let Some(feature) = self.features.providers().message_store.as_deref() else {
             return Err(Condition::ServiceUnavailable.into());
         };
@@ -297,22 +317,13 @@ impl MessageDelivery {
             needs_sent_event: flow.needs_sent_event,
             turn: flow.turn.clone(),
         };
-        let stored = feature
-            .store_message(&router.context(), account.as_ref(), message)
-            .await;
+        let stored = feature.store_message(&router.context(), account, message);
         self.message_log.throttle_sender(flow);
 
         let row = stored?;
         if let Some(row) = row {
             self.duplicates.add_first(flow, row, std::iter::empty());
         }
-        if let Some(account) = account {
-            self.carbons.copy_undelivered(router, flow, &account, row).await;
-            if row.is_some() {
-                router.device_hooks.stored_offline(flow, &account);
-                flow.finish_delivery(router, &account);
-            }
-        }
-        Ok(())
+        Ok(DeliveryOutcome::Offline(row))
     }
 }

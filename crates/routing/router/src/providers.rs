@@ -47,7 +47,9 @@ impl Providers {
 pub trait MessageStore: Send + Sync {
     /// Stores a message that no session accepted, returning its row, or `None` if it was dropped. `account` is `None`
     /// if the recipient does not exist, which the sender must not be able to detect.
-    async fn store_message(
+    ///
+    /// Must not block. The caller triggers a replay afterward, in case a session has just become available.
+    fn store_message(
         &self,
         cx: &Context,
         account: Option<&Arc<Account>>,
@@ -55,13 +57,8 @@ pub trait MessageStore: Send + Sync {
     ) -> Result<Option<LogId>, StanzaError>;
 
     /// Reserves quota ahead of [`Self::store_message`], which then queues the row without waiting for the database.
-    /// Returns whether the message fits, or `None` if no quota applies to it.
-    async fn reserve_quota(
-        &self,
-        cx: &Context,
-        account: &Account,
-        message: &Stanza,
-    ) -> Result<Option<bool>, StanzaError>;
+    /// Returns whether the message fits, which it does if no quota applies to it.
+    async fn reserve_quota(&self, cx: &Context, account: &Account, message: &Stanza) -> Result<bool, StanzaError>;
 
     /// Checks whether a message for live sessions may also be stored. Must not wait for the database unless the account
     /// appears to be over quota. `sender` is the local session that is sending the message, if any.

@@ -213,8 +213,8 @@ pub struct UndeliveredMessage {
     pub stanza: Stanza,
     /// Withholds the sender's ack until the message is stored.
     pub ack_guard: Option<AckGuard>,
-    /// Whether the message fits into the recipient's quota, or `None` if it has not been counted yet.
-    pub fits_quota: Option<bool>,
+    /// Whether the message fits into the recipient's quota. Ignored if the recipient does not exist.
+    pub fits_quota: bool,
     /// Whether the `message.sent` event has yet to be emitted.
     pub needs_sent_event: bool,
     /// The message's place in the account's order. Required if the message may be archived.

@@ -68,26 +68,21 @@ impl Feature for Offline {
 
 #[async_trait]
 impl MessageStore for Offline {
-    async fn store_message(
+    fn store_message(
         &self,
         cx: &Context,
         account: Option<&Arc<Account>>,
         message: UndeliveredMessage,
     ) -> Result<Option<LogId>, StanzaError> {
-        handle_undelivered(self, cx, account, message).await
+        handle_undelivered(self, cx, account, message)
     }
 
-    async fn reserve_quota(
-        &self,
-        cx: &Context,
-        account: &Account,
-        message: &Stanza,
-    ) -> Result<Option<bool>, StanzaError> {
+    async fn reserve_quota(&self, cx: &Context, account: &Account, message: &Stanza) -> Result<bool, StanzaError> {
         let settings = self.settings.load().offline.clone();
         if account.is_anonymous || decide(settings.policy, message) != Decision::StoreWithinQuota {
-            return Ok(None);
+            return Ok(true);
         }
-        self.quota.reserve(cx, account, message, &settings).await.map(Some)
+        self.quota.reserve(cx, account, message, &settings).await
     }
 
     async fn check_quota(
@@ -173,7 +168,7 @@ fn decide(policy: OfflinePolicy, stanza: &Stanza) -> Decision {
 
 /// Stores, bounces or drops a message that no session accepted, returning its log ID if it was stored. The sender sees
 /// the same outcome whether or not the account exists.
-async fn handle_undelivered(
+fn handle_undelivered(
     feature: &Offline,
     cx: &Context,
     account: Option<&Arc<Account>>,
@@ -192,10 +187,7 @@ async fn handle_undelivered(
         (Decision::Drop, _) => return drop_message(message.ack_guard),
         (_, Some(account)) if account.is_anonymous => return Err(bounce()),
         (Decision::Store, _) => true,
-        (_, Some(account)) => match message.fits_quota {
-            Some(fits) => fits,
-            None => quota.reserve(cx, account, stanza, &settings).await?,
-        },
+        (_, Some(_)) => message.fits_quota,
         (_, None) => (stanza.to.as_ref()).is_none_or(|to| quota.reserve_for_missing_account(cx, to, stanza, &settings)),
     };
     if !fits && account.is_some() {
@@ -203,7 +195,12 @@ async fn handle_undelivered(
     }
 
     match account {
-        Some(account) if fits => feature.store(cx, account, message).await,
+        Some(account) if fits => {
+            let row = cx.append(account, message)?;
+            account.mark_queued_offline(row);
+            base::metrics::OFFLINE_MESSAGES_STORED.increment();
+            Ok(Some(row))
+        }
         _ if fits || settings.policy == OfflinePolicy::StoreOrDrop => drop_message(message.ack_guard),
         _ => Err(quota_full_error(stanza)),
     }
@@ -241,20 +238,6 @@ fn quota_full_error(message: &Stanza) -> StanzaError {
 }
 
 impl Offline {
-    /// Stores a message, then triggers a replay in case a session has become available since the router checked.
-    async fn store(
-        &self,
-        cx: &Context,
-        account: &Account,
-        message: UndeliveredMessage,
-    ) -> Result<Option<LogId>, StanzaError> {
-        let row = cx.append(account, message)?;
-        account.mark_queued_offline(row);
-        base::metrics::OFFLINE_MESSAGES_STORED.increment();
-        cx.trigger_replay(account).await;
-        Ok(Some(row))
-    }
-
     /// Replays up to one page of the messages following `after`, in order.
     async fn send_page(&self, cx: &Context, session: &Session, after: Option<LogId>) -> ReplayOutcome {
         let replay = session.begin_replay(after);

@@ -22,12 +22,14 @@ use crate::{
     peers::Entries,
 };
 
-/// Result of delivering a message to live sessions.
+/// Result of a delivery attempt.
 pub(super) enum DeliveryOutcome {
     /// The message was queued for at least one session, or dropped.
     Done,
     /// No session accepted the message, but it is stored as this row.
     StoredOnly(LogId),
+    /// Offline storage has stored the message as this row, or dropped it.
+    Offline(Option<LogId>),
     /// The message was neither accepted nor stored. The caller can still access it in `RoutingState::stanza`.
     Undelivered,
 }

@@ -109,10 +109,10 @@ impl ClusterState {
         self.epoch.load(Ordering::Acquire) == epoch
     }
 
-    /// Returns the guard to hold from looking up an account's sessions until the stanza is sent to them. The holder
-    /// must not block or await. Returns `None` on a standalone node, which needs no guard.
-    pub(crate) fn routing_guard(&self, bare: &str) -> Option<RwLockReadGuard<'_, ()>> {
-        (!self.is_standalone()).then(|| self.remote_sessions.routing_guard(bare))
+    /// Returns the guard to hold from looking up an account's sessions until the stanza is sent to them or queued for
+    /// the log. The holder must not block or await.
+    pub(crate) fn routing_guard(&self, bare: &str) -> RwLockReadGuard<'_, ()> {
+        self.remote_sessions.routing_guard(bare)
     }
 
     /// Returns whether this node is running without a cluster.

@@ -50,6 +50,9 @@ impl Forwarder {
             }
         };
         timeout(TIMEOUT, flush).await.map_err(|_| peer_timeout())?;
+        if let Some(reader) = reader {
+            self.cluster_state.remote_sessions.wait_for_senders(reader.bare_str());
+        }
         log.flush_owner(owner).await
     }
 

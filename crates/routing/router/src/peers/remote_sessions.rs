@@ -135,6 +135,11 @@ impl RemoteSessions {
         drop(self.shard(bare).0.routing_guard.write());
     }
 
+    /// Returns whether [`Self::wait_for_senders`] would block.
+    pub(crate) fn has_senders(&self, bare: &str) -> bool {
+        self.shard(bare).0.routing_guard.is_locked()
+    }
+
     /// Inserts or updates a session, and returns the previous entry for its full JID.
     pub(crate) fn put(&self, entry: SessionEntry) -> Option<Arc<SessionEntry>> {
         let (shard, hash) = self.shard(entry.jid.bare_str());

@@ -8,6 +8,7 @@ mod contacts;
 mod interleaving;
 mod join_and_leave;
 mod late_writes;
+mod login_races;
 mod node_loss;
 mod offline;
 mod order;
