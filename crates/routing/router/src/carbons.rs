@@ -197,7 +197,7 @@ impl Carbons {
 
     /// Sends carbons of a message that was not delivered because every client is unavailable or has a negative priority
     /// (§6.1). `row` is the message's row if it was stored offline.
-    pub(crate) async fn copy_undelivered(
+    pub(crate) fn copy_undelivered(
         &self,
         router: &Arc<Router>,
         flow: &mut RoutingState<'_>,
@@ -208,11 +208,10 @@ impl Carbons {
         if !is_copied || !self.session_table.has_sessions(&account.jid) {
             return;
         }
-        // Exclude clients that have become available in the meantime, because they received the original.
-        let _lock = account.delivery_lock().await;
+        // A client that has just become available needs the carbon too, because another one may take the row.
         let sender = flow.stanza.from.as_ref();
         let carbons = self.copy_to_devices(router, account, Carbon::Received, &flow.stanza, row, |jid, priority| {
-            sender == Some(jid) || priority.is_some_and(|priority| priority >= 0)
+            sender == Some(jid) || row.is_none() && priority.is_some_and(|priority| priority >= 0)
         });
         carbons
             .local

@@ -212,15 +212,10 @@ impl MessageDelivery {
                 self.replayer.trigger_replay(router, &account).await;
                 Ok(())
             }
-            (DeliveryOutcome::Offline(row), Some(account)) => {
-                if row.is_some() {
-                    self.replayer.trigger_replay(router, &account).await;
-                }
-                self.carbons.copy_undelivered(router, flow, &account, row).await;
-                if row.is_some() {
-                    router.device_hooks.stored_offline(flow, &account);
-                    flow.finish_delivery(router, &account);
-                }
+            (DeliveryOutcome::Offline, Some(account)) => {
+                self.replayer.trigger_replay(router, &account).await;
+                router.device_hooks.stored_offline(flow, &account);
+                flow.finish_delivery(router, &account);
                 Ok(())
             }
         }
@@ -324,6 +319,12 @@ impl MessageDelivery {
         if let Some(row) = row {
             self.duplicates.add_first(flow, row, std::iter::empty());
         }
-        Ok(DeliveryOutcome::Offline(row))
+        if let Some(account) = account {
+            self.carbons.copy_undelivered(router, flow, account, row);
+        }
+        Ok(match row {
+            Some(_) => DeliveryOutcome::Offline,
+            None => DeliveryOutcome::Undelivered,
+        })
     }
 }

@@ -28,8 +28,8 @@ pub(super) enum DeliveryOutcome {
     Done,
     /// No session accepted the message, but it is stored as this row.
     StoredOnly(LogId),
-    /// Offline storage has stored the message as this row, or dropped it.
-    Offline(Option<LogId>),
+    /// Offline storage has accepted the message.
+    Offline,
     /// The message was neither accepted nor stored. The caller can still access it in `RoutingState::stanza`.
     Undelivered,
 }
