@@ -6,7 +6,7 @@ use parking_lot::Mutex;
 use protocol::Stanza;
 use router::{Account, Archive, Context, Feature, Providers};
 use storage::{HostId, LogDirection, LogId};
-use testkit::test_router::Harness;
+use testkit::{test_cluster::ClusterHarness, test_router::Harness};
 
 use crate::cluster::offline::numbered;
 
@@ -19,6 +19,32 @@ async fn archive_query_waits_until_offline_row_is_queued() {
     romeo.sends(&numbered(1)).await;
     harness.settled().await;
     assert_eq!(*probe.0.lock(), [true]);
+}
+
+#[tokio::test]
+async fn carbon_of_offline_message_does_not_wait_for_another_login() {
+    let cluster = ClusterHarness::open(1).await;
+    let mut romeo = cluster.harness(1).online("romeo@localhost/orchard").await;
+    let mut laptop = cluster.harness(1).client("juliet@localhost/laptop").await;
+    laptop
+        .sends("<iq type='set' id='c'><enable xmlns='urn:xmpp:carbons:2'/></iq>")
+        .await;
+    cluster.settle().await;
+    laptop.skips();
+
+    // Another device holds this lock during its initial replay, which may take the row.
+    let account = laptop.session.account.clone();
+    let other_login = account.delivery_lock().await;
+    let message = numbered(1);
+    tokio::join!(romeo.sends(&message), async {
+        laptop.waits_for_stanza().await;
+        drop(other_login);
+    });
+    assert!(
+        laptop
+            .next_stanza()
+            .is_some_and(|stanza| stanza.has("received", "urn:xmpp:carbons:2"))
+    );
 }
 
 /// An archive that records whether each received row was queued under the routing guard.
