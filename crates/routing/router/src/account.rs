@@ -8,6 +8,7 @@
 //! are *replayed*, that is, delivered from the log, when a session can receive them.
 
 mod new_account_limits;
+mod parked_rows;
 mod profile;
 mod push_ledger;
 mod registrations;
@@ -37,9 +38,10 @@ use crate::{
     correspondents::Correspondents,
     database_timeout::with_database_timeout,
     in_flight::InFlight,
-    peers::{ClusterState, frame::Frame},
+    peers::{ClusterState, SessionEntry, frame::Frame},
     shared_groups::{SharedGroupState, SharedRoster, SharedSubscription},
 };
+use parked_rows::ParkedRows;
 
 pub use new_account_limits::NewAccountLimits;
 pub use profile::{BlockedJids, Contacts, Profile};
@@ -88,6 +90,8 @@ pub struct Account {
     in_flight: Arc<InFlight>,
     /// The log ID of the latest offline message that this node stored, or 0 if there is none.
     last_offline_id: AtomicI64,
+    /// The rows from this node that only disconnected sessions have.
+    pub(crate) parked_rows: ParkedRows,
     /// Whether this node has queued offline messages since it last let a peer become the account's sequencer.
     has_new_backlog: AtomicBool,
     /// Whether the log may contain offline messages.
@@ -139,6 +143,7 @@ impl Account {
             invalidations_at_load: AtomicU64::new(0),
             in_flight: Arc::default(),
             last_offline_id: AtomicI64::new(0),
+            parked_rows: ParkedRows::default(),
             has_new_backlog: AtomicBool::new(false),
             has_offline_messages: AtomicBool::new(true),
             offline_generation: AtomicU32::new(0),
@@ -570,14 +575,9 @@ impl Account {
 
     /// Records that message `id` is in the offline queue: it is stored, but no session has it.
     pub fn mark_queued_offline(&self, id: LogId) {
-        self.mark_replayable(id);
+        self.last_offline_id.fetch_max(id.raw(), Ordering::AcqRel);
         self.has_new_backlog.store(true, Ordering::Release);
         self.set_has_offline_messages(true);
-    }
-
-    /// Records that a replay may deliver message `id`, so that later messages to peers do not overtake it.
-    pub(crate) fn mark_replayable(&self, id: LogId) {
-        self.last_offline_id.fetch_max(id.raw(), Ordering::AcqRel);
     }
 
     /// Returns whether [`Self::mark_queued_offline`] was called since the last call to this method.
@@ -607,8 +607,18 @@ impl Account {
         self.offline_generation.load(Ordering::Acquire)
     }
 
-    /// Returns the latest row passed to [`Self::mark_replayable`], even if it has since been delivered.
-    pub(crate) fn last_offline_id(&self) -> Option<LogId> {
+    /// Returns the row that these remote sessions must replay before they receive a newer message.
+    pub(crate) fn preceding_row(&self, sessions: &[Arc<SessionEntry>]) -> Option<LogId> {
+        self.last_offline_id().max(self.parked_rows.due_to(sessions))
+    }
+
+    /// Returns whether this node has ever left a row for a replay to deliver.
+    pub(crate) fn has_left_rows(&self) -> bool {
+        self.last_offline_id().is_some() || !self.parked_rows.is_empty()
+    }
+
+    /// Returns the latest row passed to [`Self::mark_queued_offline`], even if it has since been delivered.
+    fn last_offline_id(&self) -> Option<LogId> {
         match self.last_offline_id.load(Ordering::Acquire) {
             0 => None,
             raw => Some(LogId::from_raw(raw)),

@@ -279,7 +279,7 @@ impl Carbons {
                 &Frame::Carbons {
                     to,
                     position: row,
-                    preceding_row: row.and(account.last_offline_id()),
+                    preceding_row: row.and(account.preceding_row(entries)),
                     stanza: &stanza,
                 },
             );

@@ -103,8 +103,10 @@ impl MessageDelivery {
                 self.message_log
                     .append(router, account, row, &flow.stanza, is_archived, commit)
             })?;
-            if self.is_left_for_next_login(account, row) {
-                account.mark_replayable(row);
+            if !self.cluster_state.is_standalone() && !account.in_flight().contains(row) {
+                account
+                    .parked_rows
+                    .add(row, &self.session_table.remote_entries(&account.jid));
             }
             message_store::add_stanza_id(account, &mut flow.stanza, row);
             self.duplicates.add_first(flow, row, recipients.jids());
@@ -152,18 +154,6 @@ impl MessageDelivery {
         Ok(id
             .row()
             .map_or(DeliveryOutcome::Undelivered, DeliveryOutcome::StoredOnly))
-    }
-
-    /// Returns whether a new row goes only to disconnected sessions, while no peer is known to have an available one. A
-    /// session that is logging in there is due the row, but its first replay may run before the commit.
-    fn is_left_for_next_login(&self, account: &Account, row: LogId) -> bool {
-        if self.cluster_state.is_standalone() || account.in_flight().contains(row) {
-            return false;
-        }
-        let entries = self.session_table.remote_entries(&account.jid);
-        entries
-            .iter()
-            .all(|entry| entry.priority.is_none_or(|priority| priority < 0))
     }
 
     /// Handles a message that arrives once per device, such as a private message from a room (see `deduplication`). If
@@ -279,11 +269,10 @@ impl MessageDelivery {
         recipients: &Recipients,
     ) -> Acceptance {
         let mut accepted = Acceptance::default();
-        // The latest offline message that this node stored for the account. The peer must deliver that one first.
-        let preceding_log_id = account.last_offline_id();
         for node in recipients.nodes() {
             let to = entries_on_node(&recipients.remote, node);
             let carbons = entries_on_node(&recipients.carbons.remote, node);
+            let preceding_log_id = account.preceding_row(to).max(account.preceding_row(carbons));
             if self
                 .forwarder
                 .send_to_node(flow, log_id, preceding_log_id, node, to, carbons)

@@ -233,7 +233,7 @@ impl Inbound {
             self.transfers.outgoing.on_published(&session, node);
         }
         if let (None, Some(account)) = (&old_entry, account)
-            && account.last_offline_id().is_some()
+            && account.has_left_rows()
         {
             let account = account.jid.as_str();
             self.cluster_state
@@ -507,6 +507,10 @@ impl Replayer {
             if let Some(origins) = origins {
                 self.forwarder.notify_released(&account, &origins, row, outcome);
                 is_replay_due |= outcome == MessageOutcome::GivenBack;
+                if outcome == MessageOutcome::Disconnected && origins.is_empty() {
+                    let sessions = self.cluster_state.remote_sessions.sessions(account.jid.as_str());
+                    account.parked_rows.add(row, &sessions);
+                }
                 // The session that brought the row back may have ended before this notice arrived.
                 if outcome == MessageOutcome::MovedBack && origins.is_empty() {
                     account.set_has_offline_messages(true);

@@ -295,7 +295,7 @@ impl State {
     fn grant(&self, router: &Arc<Router>, node: u64, jid: Jid, round: u64) {
         let log = router.storage.log();
         let backlog = router.accounts.get_cached(jid.as_str()).filter(|account| {
-            account.take_new_backlog() || account.last_offline_id().is_some() && log.has_queued(account.id.into())
+            account.take_new_backlog() || account.has_left_rows() && log.has_queued(account.id.into())
         });
         let has_backlog = backlog.is_some();
         let grant = SequencerMessage::Lock(LockMessage::Grant { round, has_backlog });
