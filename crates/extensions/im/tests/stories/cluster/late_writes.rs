@@ -157,6 +157,37 @@ async fn messages_acked_after_transfer_and_reconnect_are_not_redelivered() {
     }
 }
 
+#[tokio::test]
+async fn login_gets_late_row_of_disconnected_session_before_newer_message() {
+    for phone_node in [1, 2] {
+        let cluster = ClusterHarness::open(3).await;
+        disable_archive(&cluster);
+        pin_sequencer(&cluster, 1).await;
+        let mut romeo = cluster.harness(1).online("romeo@localhost/orchard").await;
+        let phone = cluster.harness(phone_node).online("juliet@localhost/balcony").await;
+        let mut tablet = cluster.harness(2).online("juliet@localhost/tablet").await;
+        cluster.settle().await;
+        cluster.harness(phone_node).router.on_disconnected(&phone.session);
+        romeo.sends(&numbered(1)).await;
+        cluster.settle().await;
+
+        // Hide the row from the laptop's first replay.
+        let late = unacknowledged(&cluster).await;
+        assert_eq!(late.len(), 1);
+        let log = cluster.harness(1).router.storage().log();
+        log.acknowledge(phone.session.account.id, [late[0].id]);
+        cluster.settle().await;
+        let mut laptop = cluster.harness(3).online("juliet@localhost/laptop").await;
+        cluster.settle().await;
+        write(&cluster, late).await;
+
+        romeo.sends(&numbered(2).replace("/balcony", "")).await;
+        cluster.settle().await;
+        assert_eq!(ids(&mut laptop), ["1", "2"], "phone on node {phone_node}");
+        assert_eq!(ids(&mut tablet), ["2"], "phone on node {phone_node}");
+    }
+}
+
 /// Disconnects the client, then resumes its stream once the other nodes have released its rows.
 async fn reconnect(cluster: &ClusterHarness, node: u64, client: &Client) {
     cluster.harness(node).router.on_disconnected(&client.session);
