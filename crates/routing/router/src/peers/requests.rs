@@ -79,6 +79,8 @@ impl SessionTable {
         let session = self.directory.find(full_jid);
         let Some(session) = session.filter(|session| session.generation == generation) else {
             // The caller retries at once, so an entry that has outlived its session must be gone by then.
+            // This cannot hit a moving session: each node has it in its directory for as long as it owns the entry, and
+            // a withdrawal matches both the node and the generation.
             let peers = self.cluster_state.peers();
             peers.withdraw(full_jid.clone(), generation).await;
             return DisplaceReply::Ended;
