@@ -92,7 +92,8 @@ pub trait Feature: Any + Send + Sync {
     /// `data` is `None` for a guest or during a database outage.
     async fn session_bound(&self, _cx: &Context, _session: &Arc<Session>, _data: Option<&SessionData>) {}
 
-    /// Called when a session sends its initial presence (RFC 6121 §4.2).
+    /// Called when a session sends its initial presence (RFC 6121 §4.2). If the session moves before all features have
+    /// returned, its new node calls this again.
     async fn session_available(&self, _cx: &Context, _session: &Arc<Session>) {}
 
     /// Called when an available session updates its presence. `before` is the previous presence.

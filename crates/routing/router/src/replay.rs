@@ -34,6 +34,10 @@ const MAX_PEER_WAIT: Duration = Duration::from_secs(60);
 const MAX_OUTAGE_WAIT: Duration = Duration::from_secs(10);
 const PEER_WAIT_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
+/// Set until the hooks for a session's initial presence have finished. If the session moves before then, its client
+/// retransmits the unacknowledged presence, which the new node must not mistake for an update.
+const INITIAL_PRESENCE_FLAG: &str = "initial-presence";
+
 /// The outcome of replaying one page of stored messages.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ReplayOutcome {
@@ -66,7 +70,15 @@ impl Drop for HoldGuard {
 impl Router {
     /// Stores the session's available presence and notifies the features.
     pub async fn make_available(self: &Arc<Self>, session: &Arc<Session>, presence: Arc<Stanza>, priority: i8) {
-        let previous_presence = session.presence();
+        let previous_presence = if session.has_flag(INITIAL_PRESENCE_FLAG) {
+            None
+        } else {
+            session.presence()
+        };
+        if previous_presence.is_none() {
+            session.set_flag(INITIAL_PRESENCE_FLAG);
+        }
+
         if priority < 0 || session.accepts_messages() {
             session.set_available(presence, priority);
         } else {
@@ -92,6 +104,7 @@ impl Router {
             self.abuse_control
                 .review_withheld_messages(self, &session.account)
                 .await;
+            session.clear_flag(INITIAL_PRESENCE_FLAG);
         }
     }
 }

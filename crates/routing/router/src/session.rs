@@ -318,6 +318,15 @@ impl Session {
         self.flags.lock().insert(Cow::Borrowed(flag));
     }
 
+    pub(crate) fn clear_flag(&self, flag: &str) {
+        let mut flags = self.flags.lock();
+        flags.remove(flag);
+        if flags.is_empty() {
+            // An emptied set keeps its allocation.
+            *flags = BTreeSet::new();
+        }
+    }
+
     /// Returns whether a flag is set.
     #[must_use]
     pub fn has_flag(&self, flag: &str) -> bool {

@@ -208,7 +208,7 @@ impl SessionTransfers {
             state,
         } = stream;
         // An unfinished initial presence may have made the session available without fetching its contacts' presence.
-        // The new node would treat the retransmission as an update.
+        // The new node does not fetch it for the retransmission.
         let has_recent_fault = session.slow_stanzas.has_presence()
             || self.resync.moves.has_recent_fault()
             || self.storage.is_unavailable();
