@@ -203,6 +203,7 @@ base::rpc::requests! {
     "router.confirm-resume": ConfirmResume => Option<u64>;
     "router.take-session": TakeSession => TransferReply;
     "router.take-sleeping": OfferHibernated => bool;
+    "router.take-gaps": TakeGaps => ();
     "router.flush-log": FlushLog => FlushStatus;
     "router.flush-archive": FlushArchive => bool;
     "router.find-queued": FindQueued => Vec<bool>;
@@ -234,6 +235,10 @@ pub(crate) struct RequestFlushNotice(pub(crate) SessionEntry);
 /// the response is the request's age in milliseconds.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct ConfirmResume(pub(crate) Bytes);
+
+/// Passes a stopping node's unfilled gaps to the node that has their sessions.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct TakeGaps(pub(crate) Vec<(String, AccountId, crate::Gap)>);
 
 /// Requests the session whose stream a client is resuming. The payload is encoded by [`Streams`](super::Streams).
 #[derive(Serialize, Deserialize)]

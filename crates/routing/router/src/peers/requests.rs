@@ -11,7 +11,7 @@ use super::{
     PublishError, SessionEntry,
     frame::{
         ConfirmResume, Displace, DisplaceReply, FindProfile, FindQueued, FlushArchive, FlushLog, LongestSuspended,
-        OfferHibernated, Policy, RequestFlushNotice, RowsInFlight, TakeSession,
+        OfferHibernated, Policy, RequestFlushNotice, RowsInFlight, TakeGaps, TakeSession,
     },
     membership::PUBLISH_RETRY_DELAY,
 };
@@ -55,6 +55,11 @@ pub(crate) fn register_rpc(router: &Arc<Router>) {
     });
     handlers.register_weak(router, |router, _, OfferHibernated(session)| async move {
         router.device_hooks.session_offered(&router, *session).await
+    });
+    handlers.register_weak(router, |router, _, TakeGaps(gaps)| async move {
+        for (session, account, gap) in gaps {
+            router.resync.gaps.insert(session, account, [gap]);
+        }
     });
     handlers.register_weak(router, |router, _, FlushLog { id }| async move {
         router.storage().log().observe(LogId::from_raw(id));

@@ -10,12 +10,18 @@ use std::{
     time::Duration,
 };
 
+use futures_util::future::join_all;
 use parking_lot::Mutex;
 use protocol::Jid;
 use serde::{Deserialize, Serialize};
 use storage::AccountId;
+use tokio::time::timeout;
 
-use crate::{Context, Session, database_timeout::with_database_timeout, peers::frame::Frame};
+use crate::{
+    Context, Session,
+    database_timeout::with_database_timeout,
+    peers::frame::{Frame, TakeGaps},
+};
 
 /// Maximum number of gaps per session, which is well above the number of contacts that an account can have online.
 const MAX_GAPS: usize = 100_000;
@@ -23,6 +29,10 @@ const MAX_GAPS: usize = 100_000;
 const LAST_ITEMS_PER_PASS: usize = 1000;
 /// How much older than a lost notification its item may appear, due to slow commits, stalled links and clock skew.
 const PUBLISH_MARGIN: Duration = Duration::from_secs(1000);
+/// Time allowed for peers to accept a stopping node's gaps.
+const HANDOVER_TIMEOUT: Duration = Duration::from_secs(2);
+/// Number of gaps per request, which keeps it below 1 MiB even with the longest JIDs.
+const HANDOVER_BATCH: usize = 128;
 
 /// State that a session may have missed. Gaps are filled in the order of these variants.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -60,15 +70,23 @@ impl Gap {
         Self::LastItemsSince(cx.storage().now().as_second().saturating_sub_unsigned(age))
     }
 
+    fn for_peer(self) -> Self {
+        if self.is_last_items() { Self::LastItems } else { self }
+    }
+
     fn is_last_items(&self) -> bool {
         matches!(self, Self::LastItems | Self::LastItemsSince(_))
     }
 }
 
+type GapsBySession = BTreeMap<(String, AccountId), BTreeSet<Gap>>;
+
 /// The unfilled gaps of each full JID. The account ID keeps them from passing to a later account with the same name.
 #[derive(Default)]
 pub struct Gaps {
-    by_session: Mutex<BTreeMap<(String, AccountId), BTreeSet<Gap>>>,
+    by_session: Mutex<GapsBySession>,
+    /// A copy of the gaps that the current pass has taken. Locked after `by_session`.
+    in_progress: Mutex<GapsBySession>,
     /// Held by the task that fills gaps. One task at a time limits the load on the database.
     filling: Arc<tokio::sync::Mutex<()>>,
 }
@@ -94,7 +112,35 @@ impl Gaps {
         self.add(session, account, [gap]);
     }
 
-    fn insert(&self, address: String, account: AccountId, gaps: impl IntoIterator<Item = Gap>) {
+    /// Sends the gaps of remote sessions to their nodes without waiting for the database. A stopping node calls this
+    /// before it leaves the cluster, because its next pass would come too late.
+    ///
+    /// This uses requests rather than frames, which are lost if they are still queued when the node leaves.
+    pub async fn hand_over(&self, cx: &Context) {
+        let unfilled = {
+            let by_session = self.by_session.lock();
+            [by_session.clone(), self.in_progress.lock().clone()]
+        };
+        let mut by_node: BTreeMap<u64, Vec<_>> = BTreeMap::new();
+        for ((address, account), gaps) in unfilled.into_iter().flatten() {
+            if let Ok(jid) = address.parse::<Jid>()
+                && let Some(node) = remote_node(cx, &jid, account)
+            {
+                let gaps = gaps.into_iter().map(|gap| (address.clone(), account, gap.for_peer()));
+                by_node.entry(node).or_default().extend(gaps);
+            }
+        }
+
+        let mut handovers = Vec::new();
+        for (node, gaps) in by_node {
+            handovers.push(send_in_batches(cx, node, gaps));
+        }
+        if timeout(HANDOVER_TIMEOUT, join_all(handovers)).await.is_err() {
+            tracing::warn!(target: "router", "timed out handing over pending resyncs to other nodes");
+        }
+    }
+
+    pub(crate) fn insert(&self, address: String, account: AccountId, gaps: impl IntoIterator<Item = Gap>) {
         let mut by_session = self.by_session.lock();
         let known = by_session.entry((address, account)).or_default();
         let room = MAX_GAPS.saturating_sub(known.len());
@@ -117,7 +163,11 @@ impl Gaps {
     }
 
     async fn fill_all(&self, cx: &Context) {
-        let by_session = take(&mut *self.by_session.lock());
+        let by_session = {
+            let mut by_session = self.by_session.lock();
+            self.in_progress.lock().clone_from(&by_session);
+            take(&mut *by_session)
+        };
         // A lost peer's last commit may still be waiting for a standby. The flush waits for that peer's fence, which
         // commits later.
         let is_flushed = with_database_timeout(cx.storage().log().flush_messages()).await.is_ok();
@@ -129,29 +179,22 @@ impl Gaps {
                 continue;
             }
             let Ok(jid) = address.parse::<Jid>() else { continue };
-            let cluster_state = cx.router.cluster_state();
             if !is_flushed || !cx.is_active() {
                 self.add(&jid, account, gaps);
             } else if let Some(session) = cx.router.directory().find(&jid)
                 && session.account.id == account
             {
                 self.fill(cx, &session, gaps, &mut queries_left).await;
-            } else if let Some(entry) = cluster_state.remote_sessions.find(&jid)
-                && entry.account == account.get()
-            {
-                for gap in gaps {
-                    let gap = if gap.is_last_items() { Gap::LastItems } else { gap };
-                    cluster_state.send(
-                        entry.node,
-                        &Frame::Gap {
-                            session: &address,
-                            account,
-                            gap,
-                        },
-                    );
+            } else if let Some(node) = remote_node(cx, &jid, account) {
+                let session = address.as_str();
+                for gap in gaps.into_iter().map(Gap::for_peer) {
+                    cx.router
+                        .cluster_state()
+                        .send(node, &Frame::Gap { session, account, gap });
                 }
             }
         }
+        self.in_progress.lock().clear();
     }
 
     async fn fill(&self, cx: &Context, session: &Arc<Session>, mut gaps: BTreeSet<Gap>, queries_left: &mut usize) {
@@ -179,6 +222,21 @@ impl Gaps {
                 self.add(&session.jid, session.account.id, [gap]);
             }
         }
+    }
+}
+
+/// Returns the peer that has the account's session with this full JID.
+fn remote_node(cx: &Context, jid: &Jid, account: AccountId) -> Option<u64> {
+    let entry = cx.router.cluster_state().remote_sessions.find(jid)?;
+    (entry.account == account.get()).then_some(entry.node)
+}
+
+async fn send_in_batches(cx: &Context, node: u64, gaps: Vec<(String, AccountId, Gap)>) {
+    let peers = cx.router.cluster_state().peers();
+    for batch in gaps.chunks(HANDOVER_BATCH) {
+        peers
+            .call(vec![node], &TakeGaps(batch.to_vec()), HANDOVER_TIMEOUT)
+            .await;
     }
 }
 

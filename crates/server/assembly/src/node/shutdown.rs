@@ -62,6 +62,9 @@ impl Node {
             .map(|subsystem| subsystem.stop(REMOTE_SERVERS_TIMEOUT));
         tokio::join!(OptionFuture::from(remote_servers), OptionFuture::from(components));
 
+        let cx = server.router.context();
+        cx.resync().gaps.hand_over(&cx).await;
+
         // Peers fence this node's writes once it has left. A failure is reported when the database is closed.
         let _ = timeout(MESSAGES_TIMEOUT, server.router.forwarder().flush_received()).await;
         server.router.forwarder().abandon_unconfirmed();

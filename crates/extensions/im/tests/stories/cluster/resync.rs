@@ -302,3 +302,24 @@ async fn old_node_discards_presence_of_moved_session() {
     cluster.settle().await;
     juliet.receives_nothing();
 }
+
+#[tokio::test]
+async fn stopping_node_hands_over_gaps_of_moved_session() {
+    let cluster = ClusterHarness::open(2).await;
+    let mut phone = cluster.harness(1).online("juliet@localhost/phone").await;
+    phone
+        .sends("<iq type='get' id='list'><blocklist xmlns='urn:xmpp:blocking'/></iq>")
+        .await;
+    let cx = cluster.harness(1).router.context();
+    let gap = Gap::BlocklistItem("tybalt@localhost".to_owned());
+    cx.resync()
+        .gaps
+        .add(&phone.session.jid, phone.session.account.id, [gap]);
+    let mut moved = cluster.resume(&phone, 1, 2).await;
+
+    cx.resync().gaps.hand_over(&cx).await;
+    cluster.leave(1).await;
+    resync(&cluster, 2).await;
+    cluster.settle().await;
+    assert!(std::iter::from_fn(|| moved.next_stanza()).any(|stanza| stanza.find("unblock", ns::BLOCKING).is_some()));
+}
