@@ -9,7 +9,8 @@ use ::push::Devices;
 use auth::InvitationToken;
 use protocol::{Condition, Element, Jid, Kind, PresenceType, Stanza, StanzaError, ns, xep::pre_auth};
 use router::{
-    Account, Context, Delivery, Feature, Features, PresenceHandler, Providers, Session, Subscriptions, Xep, async_trait,
+    Account, Context, Delivery, Feature, Features, Gap, PresenceHandler, Providers, Session, Subscriptions, Xep,
+    async_trait,
 };
 use storage::{RosterEdit, RosterItem};
 
@@ -56,7 +57,27 @@ impl Feature for Subscription {
     }
 
     async fn session_available(&self, cx: &Context, session: &Arc<Session>) {
-        resend_requests(cx, session);
+        resend_requests(cx, session, None);
+    }
+
+    fn gaps_for(&self, notice: &Stanza) -> Vec<Gap> {
+        match (notice.kind, &notice.from) {
+            (Kind::Presence(PresenceType::Subscribe), Some(from)) => {
+                vec![Gap::SubscriptionRequest(from.bare_str().to_owned())]
+            }
+            _ => Vec::new(),
+        }
+    }
+
+    async fn fill_gap(&self, cx: &Context, session: &Arc<Session>, gap: &Gap) {
+        let Gap::SubscriptionRequest(contact) = gap else { return };
+        // The request may be newer than the last resync run.
+        let synced = session.account.sync_roster(cx.storage()).await;
+        if synced.is_err_and(|error| error.is_transient()) {
+            cx.resync().gaps.add(&session.jid, session.account.id, [gap.clone()]);
+        } else if session.priority().is_some() {
+            resend_requests(cx, session, Some(contact));
+        }
     }
 
     async fn on_peer_message(&self, cx: &Context, account: &Arc<Account>, stanza: Stanza) {
@@ -509,14 +530,15 @@ fn deliver_to_local(cx: &Context, account: &Account, kind: PresenceType, stanza:
     }
 }
 
-/// Redelivers pending requests to a session that has become available (§3.1.3).
-fn resend_requests(cx: &Context, session: &Session) {
+/// Redelivers pending requests to an available session (§3.1.3), optionally only the one from `contact`.
+fn resend_requests(cx: &Context, session: &Session, contact: Option<&str>) {
     let Some(profile) = session.account.loaded_profile() else {
         return;
     };
     let requests: Vec<Vec<u8>> = profile
         .contacts()
         .iter()
+        .filter(|(jid, _)| contact.is_none_or(|contact| jid.as_str() == contact))
         .filter(|(jid, _)| !profile.blocked().matches(jid))
         .filter_map(|(_, item)| item.pending_in.clone())
         .collect();

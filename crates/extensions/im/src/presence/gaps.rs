@@ -26,7 +26,11 @@ pub(super) async fn fill(cx: &Context, session: &Session, gap: &Gap) {
         | Gap::Probe(jid)
         | Gap::Hide(jid)
         | Gap::Viewer(jid) => jid,
-        Gap::RosterItem(_) | Gap::BlocklistItem(_) | Gap::LastItems | Gap::LastItemsSince(_) => return,
+        Gap::RosterItem(_)
+        | Gap::BlocklistItem(_)
+        | Gap::SubscriptionRequest(_)
+        | Gap::LastItems
+        | Gap::LastItemsSince(_) => return,
     };
     let Ok(jid) = address.parse::<Jid>() else { return };
 

@@ -55,6 +55,8 @@ pub enum Gap {
     Hide(String),
     /// This bare JID was sent the session's presence by the node that the session was leaving.
     Viewer(String),
+    /// The pending subscription request from this bare JID.
+    SubscriptionRequest(String),
     /// PEP last items.
     LastItems,
     /// PEP last items published since this Unix time, in seconds. Peers are sent [`Gap::LastItems`] instead.
