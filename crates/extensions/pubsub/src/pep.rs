@@ -470,6 +470,10 @@ impl Feature for Pubsub {
         last_items::send_to_session(&self.engine, cx, session, None).await;
     }
 
+    async fn session_moved(&self, cx: &Context, session: &Arc<Session>) {
+        self.engine.avatars.on_session_moved(cx, session);
+    }
+
     fn gaps_for(&self, _notice: &Stanza) -> Vec<Gap> {
         vec![Gap::LastItems]
     }
@@ -478,6 +482,7 @@ impl Feature for Pubsub {
         let since = match gap {
             Gap::LastItems => None,
             Gap::LastItemsSince(since) => Some(*since),
+            Gap::AvatarHash => return cx.resync().request(storage::Invalidation::Vcard(session.account.id)),
             _ => return,
         };
         if session.priority().is_some() {

@@ -75,6 +75,9 @@ async fn resync_audience(cx: Context, owner: Owner) {
     for watcher in cx.watchers(account).iter().chain([&account.jid]) {
         resend_last_items(&cx, watcher);
     }
+    for resource in cx.resources(&account.jid) {
+        cx.resync().gaps.add(&resource.jid, account.id, [Gap::AvatarHash]);
+    }
 }
 
 /// Ensures that everyone whom the database lets see `account` is either in its cached audience or gets a resync.

@@ -29,6 +29,7 @@ pub(super) async fn fill(cx: &Context, session: &Session, gap: &Gap) {
         Gap::RosterItem(_)
         | Gap::BlocklistItem(_)
         | Gap::SubscriptionRequest(_)
+        | Gap::AvatarHash
         | Gap::LastItems
         | Gap::LastItemsSince(_) => return,
     };

@@ -11,7 +11,7 @@ use protocol::{
         pubsub::{AccessModel, Event, NodeConfig},
     },
 };
-use router::{Account, Context, ResyncHandler, StaleSet, async_trait};
+use router::{Account, Context, ResyncHandler, Session, StaleSet, async_trait};
 use storage::{Invalidation, StorageError};
 
 use super::{find, has_expired, last_payload, owner_actor, publish, vcard};
@@ -53,10 +53,30 @@ impl AvatarHashCache {
         before.as_deref() != id
     }
 
+    /// Schedules loading the hash for a session that has moved here, unless its presence shows that it needs none.
+    pub(crate) fn on_session_moved(&self, cx: &Context, session: &Session) {
+        let account = &session.account;
+        if cx.local_sessions(&account.jid).len() == 1 {
+            // An entry from an earlier stay on this node has not been kept up to date.
+            self.evict(&account.jid);
+        }
+        if session.presence().is_none() || advertised_id(session).is_some() {
+            cx.resync().request(Invalidation::Vcard(account.id));
+        }
+    }
+
     /// Evicts an account that has no local sessions left.
     pub(crate) fn evict(&self, account: &Jid) {
         self.0.lock().remove(account);
     }
+}
+
+/// Returns the avatar hash in the session's current presence.
+fn advertised_id(session: &Session) -> Option<String> {
+    let presence = session.presence()?;
+    let update = presence.find("x", ns::VCARD_UPDATE)?.to_element();
+    let id = update.find("photo", ns::VCARD_UPDATE)?.own_text().trim().to_owned();
+    (!id.is_empty()).then_some(id)
 }
 
 /// Returns `id` if all of the account's presence subscribers may see the avatar.
@@ -193,6 +213,9 @@ async fn rebroadcast_presence(engine: &Engine, ctx: &RequestContext<'_>, id: Opt
         return own_copies;
     }
     for session in sessions {
+        if id.is_some() && advertised_id(&session).as_deref() == id {
+            continue;
+        }
         let set_id = |presence: &mut Stanza| avatar::set_id(presence, id.unwrap_or_default());
         let priority = session.priority();
         let Some(presence) = priority.and_then(|_| session.change_presence(set_id)) else {

@@ -57,6 +57,8 @@ pub enum Gap {
     Viewer(String),
     /// The pending subscription request from this bare JID.
     SubscriptionRequest(String),
+    /// The avatar hash in the session's own presence.
+    AvatarHash,
     /// PEP last items.
     LastItems,
     /// PEP last items published since this Unix time, in seconds. Peers are sent [`Gap::LastItems`] instead.
