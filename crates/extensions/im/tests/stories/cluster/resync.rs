@@ -2,10 +2,10 @@
 
 use std::sync::{Arc, Mutex};
 
-use protocol::{Condition, Kind, PresenceType, ns, xep::avatar::Avatar};
+use protocol::{Condition, Kind, PresenceType, Stanza, ns, xep::avatar::Avatar};
 use router::{Context, Gap, ResyncHandler, StaleSet, async_trait};
 use storage::{Invalidation, StorageError};
-use testkit::{stanza_errors::send_expecting_error, test_cluster::ClusterHarness};
+use testkit::{stanza_errors::send_expecting_error, test_cluster::ClusterHarness, test_router::Client};
 
 async fn resync(cluster: &ClusterHarness, node: u64) {
     let cx = cluster.harness(node).router.context();
@@ -322,4 +322,83 @@ async fn stopping_node_hands_over_gaps_of_moved_session() {
     resync(&cluster, 2).await;
     cluster.settle().await;
     assert!(std::iter::from_fn(|| moved.next_stanza()).any(|stanza| stanza.find("unblock", ns::BLOCKING).is_some()));
+}
+
+const SUBSCRIBE: &str = "<presence type='subscribe' to='juliet@localhost'/>";
+
+fn take_requests(client: &mut Client) -> usize {
+    std::iter::from_fn(|| client.next_stanza())
+        .filter(|stanza| stanza.kind == Kind::Presence(PresenceType::Subscribe))
+        .count()
+}
+
+#[tokio::test]
+async fn initial_presence_interrupted_by_move_is_repeated_once() {
+    let cluster = ClusterHarness::open(2).await;
+    let phone = cluster.harness(1).client("juliet@localhost/phone").await;
+    let mut romeo = cluster.harness(1).online("romeo@localhost/orchard").await;
+    romeo.sends(SUBSCRIBE).await;
+    cluster.settle().await;
+
+    // Interrupt the initial presence after it has made the session available.
+    let presence = Arc::new(Stanza::presence(PresenceType::Available).from(phone.session.jid.clone()));
+    let lock = phone.session.account.delivery_lock().await;
+    tokio::select! {
+        biased;
+        () = cluster.harness(1).router.make_available(&phone.session, presence.clone(), 0) => {}
+        () = std::future::ready(()) => {}
+    }
+    phone.session.set_available(presence, 0);
+    drop(lock);
+    let mut moved = cluster.resume(&phone, 1, 2).await;
+
+    for expected in [1, 0] {
+        moved.sends("<presence/>").await;
+        cluster.settle().await;
+        assert_eq!(take_requests(&mut moved), expected);
+    }
+}
+
+#[tokio::test]
+async fn subscription_request_follows_moving_session() {
+    let cluster = ClusterHarness::open(3).await;
+    let phone = cluster.harness(1).online("juliet@localhost/phone").await;
+    let mut romeo = cluster.harness(3).online("romeo@localhost/orchard").await;
+    cluster.settle().await;
+
+    cluster.cut(3, 1);
+    romeo.sends(SUBSCRIBE).await;
+    let mut moved = cluster.resume(&phone, 1, 2).await;
+    cluster.heal(3, 1);
+    cluster.settle().await;
+    for node in [1, 2] {
+        resync(&cluster, node).await;
+        cluster.settle().await;
+    }
+    assert_eq!(take_requests(&mut moved), 1);
+}
+
+#[tokio::test]
+async fn moved_session_keeps_advertising_its_avatar() {
+    let cluster = ClusterHarness::open(2).await;
+    let mut phone = cluster.harness(1).online("juliet@localhost/phone").await;
+    let avatar = Avatar {
+        image: vec![0x89, b'P', b'N', b'G'],
+        media_type: "image/png".to_owned(),
+    };
+    let vcard = format!("<vCard xmlns='{}'>{}</vCard>", ns::VCARD, avatar.to_photo().to_xml());
+    phone.sends(&format!("<iq type='set' id='set'>{vcard}</iq>")).await;
+    resync(&cluster, 2).await;
+
+    let mut moved = cluster.resume(&phone, 1, 2).await;
+    moved.sends("<presence><show>away</show></presence>").await;
+    resync(&cluster, 2).await;
+    while !moved
+        .session
+        .presence()
+        .is_some_and(|presence| presence.to_xml().contains(&avatar.id()))
+    {
+        moved.skips();
+        moved.waits_for_stanza().await;
+    }
 }
