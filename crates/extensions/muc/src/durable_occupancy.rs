@@ -349,6 +349,7 @@ impl StoredSession {
         };
         let session = SessionRecord {
             jid: row.jid.parse().ok()?,
+            id: None,
             nick: row.nick,
             role: row.role,
             affiliation: row.affiliation,

@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use protocol::{Jid, Kind, MessageType, PresenceType, Stanza};
 use router::Context;
 
-use crate::durable_occupancy::is_remote;
+use crate::{durable_occupancy::is_remote, session_id::SessionId};
 
 /// Counts one relay's unacked departures of ended sessions by full JID. Clones share the counts.
 #[derive(Clone, Default)]
@@ -65,14 +65,9 @@ pub(crate) fn ended_sender<'a>(cx: &Context, stanza: &'a Stanza) -> Option<&'a J
     (!is_live).then_some(sender)
 }
 
-/// Returns the node and bind time (Unix milliseconds) of the session that now has the departing sender's full JID.
-pub(crate) fn locate_leaver(cx: &Context, stanza: &Stanza) -> Option<(u64, i64)> {
-    if stanza.kind != Kind::Presence(PresenceType::Unavailable) {
-        return None;
-    }
-    let sender = stanza.from.as_ref()?;
-    let entry = cx.resources(sender).into_iter().find(|entry| entry.jid == *sender)?;
-    Some((entry.node, entry.bound_at.as_millisecond()))
+/// Returns whether the session with this full JID and ID is now on another node.
+pub(crate) fn has_moved_away(cx: &Context, session: &Jid, id: Option<SessionId>) -> bool {
+    cx.session_node(session).is_some_and(|node| node != cx.node()) && SessionId::current(cx, session) == id
 }
 
 /// Returns whether `stanza` is only of use to the session that joined. Private messages and IQs must instead be

@@ -155,6 +155,7 @@ impl FanOut<'_> {
         let affiliation = self.after.affiliations.effective(&occupant.user);
         let record = |session: &OccupantSession| SessionRecord {
             jid: session.jid.clone(),
+            id: session.id,
             nick: occupant.nick.as_str().to_owned(),
             role: occupant.role.as_str().to_owned(),
             affiliation: affiliation.as_str().to_owned(),

@@ -60,6 +60,7 @@ mod room_events;
 mod room_limit;
 mod room_request;
 mod service;
+mod session_id;
 mod session_transfer;
 mod settings;
 mod shared_map;

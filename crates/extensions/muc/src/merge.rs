@@ -61,6 +61,7 @@ fn merged_occupant(state: &RoomState, node: u64, session: &SessionRecord, hmac_k
     }
     occupant.sessions.push(OccupantSession {
         jid: session.jid.clone(),
+        id: session.id,
         node,
         presence: session.presence.children.clone(),
     });

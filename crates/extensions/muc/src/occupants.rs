@@ -4,7 +4,7 @@ use std::{cmp::Ordering, collections::BTreeSet, ptr, sync::Arc};
 
 use protocol::{Children, Jid, xep::muc::Role};
 
-use crate::{nickname::Nickname, shared_map::SharedMap, trust_level::is_within_domain};
+use crate::{nickname::Nickname, session_id::SessionId, shared_map::SharedMap, trust_level::is_within_domain};
 
 /// A user's presence in the room under one nickname, which several of the user's sessions can share (XEP-0045 §7.2.8).
 #[derive(Debug, Clone)]
@@ -28,6 +28,7 @@ pub(crate) struct Occupant {
 pub(crate) struct OccupantSession {
     /// The session's real full JID.
     pub(crate) jid: Jid,
+    pub(crate) id: Option<SessionId>,
     /// Node that delivers the room's stanzas to this session.
     pub(crate) node: u64,
     /// Payloads of the session's latest presence.
@@ -138,21 +139,38 @@ impl Occupants {
 
     /// Returns the node that serves `session`, or `None` if it is not in the room.
     pub(crate) fn session_node(&self, session: &Jid) -> Option<u64> {
-        let sessions = &self.by_session(session)?.sessions;
-        sessions
+        Some(self.session(session)?.node)
+    }
+
+    /// Returns the ID under which `session` is in the room, if it has one.
+    pub(crate) fn session_id(&self, session: &Jid) -> Option<SessionId> {
+        self.session(session)?.id
+    }
+
+    fn session(&self, jid: &Jid) -> Option<&OccupantSession> {
+        self.by_session(jid)?
+            .sessions
             .iter()
-            .find(|other| other.jid == *session)
-            .map(|session| session.node)
+            .find(|session| session.jid == *jid)
     }
 
     /// Records that `session` has moved to `node`.
     pub(crate) fn set_node(&mut self, session: &Jid, node: u64) {
+        self.update_session(session, |session| session.node = node);
+    }
+
+    pub(crate) fn set_session_id(&mut self, session: &Jid, id: Option<SessionId>) {
+        self.update_session(session, |session| session.id = id);
+    }
+
+    fn update_session(&mut self, session: &Jid, update: impl FnOnce(&mut OccupantSession)) {
         let Some(occupant) = self.by_session(session) else {
             return;
         };
         let mut occupant = Occupant::clone(occupant);
-        let moved = occupant.sessions.iter_mut().filter(|other| other.jid == *session);
-        moved.for_each(|session| session.node = node);
+        if let Some(found) = occupant.sessions.iter_mut().find(|other| other.jid == *session) {
+            update(found);
+        }
         self.upsert(occupant);
     }
 
@@ -223,6 +241,7 @@ mod tests {
         let room: Jid = "coven@chat.shakespeare.lit".parse().unwrap();
         let session = |(node, jid): (u64, &&str)| OccupantSession {
             jid: jid.parse().unwrap(),
+            id: None,
             node,
             presence: Children::new(),
         };

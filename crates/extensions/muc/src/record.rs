@@ -139,6 +139,7 @@ mod tests {
     fn session(number: usize) -> SessionRecord {
         SessionRecord {
             jid: format!("user{number}@localhost/a").parse().unwrap(),
+            id: None,
             nick: format!("user{number}"),
             role: "participant".into(),
             affiliation: "none".into(),

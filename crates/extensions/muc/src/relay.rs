@@ -25,7 +25,7 @@ use crate::{
     backpressure::Backpressure,
     dropped_sessions::{DroppedSessions, has_joined},
     durable_occupancy::{ADOPTION_TIMEOUT, is_remote},
-    ended_sessions::{DepartureGuard, EndedSessions, ended_sender, is_room_traffic, locate_leaver},
+    ended_sessions::{DepartureGuard, EndedSessions, ended_sender, has_moved_away, is_room_traffic},
     message_log::RequestId,
     ownership::RoomClaimOutcome,
     queues::Reservation,
@@ -37,7 +37,7 @@ use crate::{
     slow_readers::{self, SlowReaders},
     trust_level::is_limited_by_domain,
     unanswered_joins::UnansweredJoins,
-    wire::{Delivery, Payload, Report, Request, SessionMove, SessionRecord, Update},
+    wire::{Delivery, MoveCause, Payload, Report, Request, SessionMove, SessionRecord, Update},
 };
 
 /// Idle time after which an unused relay exits.
@@ -204,10 +204,7 @@ impl Relay {
         let overdue = &abandoned & &self.suspect_sessions;
         self.suspect_sessions = &abandoned - &overdue;
         for session in overdue {
-            self.forward(ClientStanza::internal(slow_readers::removal_request(
-                &session, &self.room,
-            )))
-            .await;
+            self.forward(self.removal_request(&session)).await;
         }
     }
 
@@ -300,7 +297,7 @@ impl Relay {
             screened_recipients,
             identity,
             mut departure_guard,
-            bound_at,
+            session_id,
         } = incoming;
         self.check_node_id();
         self.unanswered_joins.on_request(&stanza);
@@ -311,7 +308,7 @@ impl Relay {
         // moved to another node, it still expects the confirmation.
         if departure_guard.is_none()
             && let Some(session) = ended_sender(&self.cx, &stanza)
-            && locate_leaver(&self.cx, &stanza).is_none_or(|(node, at)| node == self.cx.node() || Some(at) != bound_at)
+            && !has_moved_away(&self.cx, session, session_id)
         {
             departure_guard = Some(self.ended_sessions.add(session));
         }
@@ -327,6 +324,7 @@ impl Relay {
             },
             dropped_nick: self.dropped_sessions.sender_nick(&stanza),
             stanza,
+            session_id,
             is_node_closing: self.shared.is_draining() || !self.cx.is_active(),
             screened_recipients,
             provenance: identity.map_or_else(|| Provenance::new(receipt), |identity| identity.provenance),
@@ -375,8 +373,8 @@ impl Relay {
             (Payload::Moved(moved), _) => self.begin_arrival(moved).await,
             (Payload::MovedAway(mut moved), _) => {
                 self.forwarded_routes.forget(&moved.session);
-                moved.has_gap =
-                    self.slow_readers.is_awaiting_removal(&moved.session) || self.has_served_predecessor(&moved);
+                moved.has_gap = self.slow_readers.is_awaiting_removal(&moved.session)
+                    || moved.cause == MoveCause::Arrival && self.ended_sessions.contains(&moved.session);
                 if !self.arrivals.defer_confirmation(&moved) {
                     confirm_delivery(&self.cx, &self.shared, &self.room, moved);
                 }
@@ -406,16 +404,6 @@ impl Relay {
             }
             (_, None) => {}
         }
-    }
-
-    /// Returns whether this relay's stanzas went to an earlier session with the moved session's full JID.
-    fn has_served_predecessor(&self, moved: &SessionMove) -> bool {
-        let Some(bound_at) = moved.bound_at else { return false };
-        let sessions = self.cx.local_sessions(&moved.session);
-        self.ended_sessions.contains(&moved.session)
-            || sessions
-                .iter()
-                .any(|session| session.jid == moved.session && session.client.bound_at.as_millisecond() < bound_at)
     }
 
     /// Returns whether `node` is the current owner. `None` denotes the room task on this node.
@@ -743,9 +731,18 @@ impl Relay {
 
     /// Asks the room to remove `client` with status 333, and discards its room traffic in the meantime.
     async fn request_removal(&mut self, client: Jid) {
-        let removal = ClientStanza::internal(slow_readers::removal_request(&client, &self.room));
+        let removal = self.removal_request(&client);
+        let session_id = removal.session_id;
         let number = self.forward(removal).await;
-        self.slow_readers.add(client, number);
+        self.slow_readers.add(client, session_id, number);
+    }
+
+    /// Builds a request to remove the session that this relay serves as `client`.
+    fn removal_request(&self, client: &Jid) -> ClientStanza {
+        ClientStanza {
+            session_id: self.record.sessions.get(client).and_then(|session| session.id),
+            ..ClientStanza::internal(slow_readers::removal_request(client, &self.room))
+        }
     }
 
     /// Returns whether to drop `stanza` because `client` awaits removal. A rejoin does not recover errors, IQs or private
@@ -810,7 +807,12 @@ impl Relay {
     async fn handle_gap(&mut self, session: &Jid, mut stanzas: Vec<Stanza>, next_moves: Vec<SessionMove>) {
         if !is_remote(&self.cx, session) {
             stanzas.retain(|stanza| stanza.kind != Kind::Message(MessageType::Groupchat));
-            self.request_removal(session.clone()).await;
+            let is_superseded = next_moves
+                .last()
+                .is_some_and(|moved| moved.cause == MoveCause::NewVisit);
+            if !is_superseded || self.record.sessions.contains_key(session) {
+                self.request_removal(session.clone()).await;
+            }
         }
         self.send_all(session, stanzas).await;
 

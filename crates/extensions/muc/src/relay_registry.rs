@@ -12,10 +12,12 @@ use storage::GroupAffiliations;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
 use crate::{
-    ended_sessions::{DepartureGuard, EndedSessions, ended_sender, locate_leaver},
+    ended_sessions::{DepartureGuard, EndedSessions, ended_sender},
     queues::{QueueBudget, Reservation},
     relay::Relay,
     service::Shared,
+    session_id::SessionId,
+    session_transfer::arriving_session,
     wire::{Delivery, Payload},
 };
 
@@ -75,8 +77,8 @@ pub(crate) struct ClientStanza {
     pub(crate) identity: Option<MessageIdentity>,
     /// Set if the stanza is the departure of an ended session.
     pub(crate) departure_guard: Option<DepartureGuard>,
-    /// The sender's bind time in Unix milliseconds, if the stanza is the departure of a live session.
-    pub(crate) bound_at: Option<i64>,
+    /// See [`Request::session_id`](crate::wire::Request::session_id).
+    pub(crate) session_id: Option<SessionId>,
 }
 
 impl ClientStanza {
@@ -89,7 +91,7 @@ impl ClientStanza {
             screened_recipients: Vec::new(),
             identity: None,
             departure_guard: None,
-            bound_at: None,
+            session_id: None,
         }
     }
 }
@@ -121,6 +123,12 @@ impl Relays {
         flow: &mut RoutingState<'_>,
         reservation: Reservation,
     ) {
+        let session_id = match flow.sender_session {
+            // The server uses a new temporary session for each stanza that it sends on an account's behalf.
+            Some(session) if session.jid.is_bare() => None,
+            Some(session) => Some(SessionId::of(session)),
+            None => arriving_session(&flow.stanza).or_else(|| SessionId::local(cx, flow.stanza.from.as_ref()?)),
+        };
         let mut incoming = ClientStanza {
             ack_guard: flow.ack_guard(),
             stanza: flow.take_stanza(),
@@ -128,12 +136,9 @@ impl Relays {
             screened_recipients: flow.screened_recipients().to_vec(),
             identity: flow.identity,
             departure_guard: None,
-            bound_at: None,
+            session_id,
         };
         let ended = ended_sender(cx, &incoming.stanza);
-        if ended.is_none() {
-            incoming.bound_at = locate_leaver(cx, &incoming.stanza).map(|(_, bound_at)| bound_at);
-        }
 
         let mut relays = self.0.lock();
         let entry = get_or_start(&mut relays, cx, shared, room);

@@ -22,6 +22,7 @@ mod groups;
 mod memory;
 mod pending;
 mod recent_routes;
+mod replacement;
 mod requests;
 mod resync;
 mod rivals;

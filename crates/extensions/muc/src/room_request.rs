@@ -23,6 +23,7 @@ use crate::{
     permissions::{Permission, Privileges},
     request::{DestroyRequest, Request},
     service::Shared,
+    session_id::SessionId,
     settings::Settings,
     state::RoomState,
     trust_level::TrustLevel,
@@ -44,6 +45,8 @@ pub(crate) struct RequestInputs {
     pub(crate) archive_features: &'static [&'static str],
     /// Node that the sender is connected to.
     pub(crate) node: u64,
+    /// The sender's session, if it is known.
+    pub(crate) session_id: Option<SessionId>,
     /// Identifies the stanza for deduplication. `None` if no node forwarded it, as with changes that the room
     /// initiates.
     pub(crate) request_id: Option<RequestId>,
@@ -139,6 +142,7 @@ impl RequestInputs {
                 .unwrap_or_default(),
             clock: Arc::clone(cx.storage().clock()),
             node: cx.node(),
+            session_id: None,
             request_id: None,
             is_new_room: false,
             trust_level: TrustLevel::Moderator,

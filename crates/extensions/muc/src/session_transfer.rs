@@ -9,8 +9,8 @@
 //! new node's relay buffers later stanzas until the previous node's relay confirms that it has delivered everything.
 //! Without that confirmation the session may have a gap, so it is removed from the room with status 333.
 //!
-//! A relay reports a gap in its confirmation if it was serving another session with the same full JID, or has discarded
-//! stanzas. The next relay then requests the removal at once, and passes the gap on if the session has moved again.
+//! A relay reports a gap in its confirmation if it has withheld or discarded stanzas, unless the move begins a new
+//! visit. The next relay then requests the removal at once, and passes the gap on if the session has moved again.
 //! Staying silent would stall each later move and join of that JID for a timeout, even those of a new session.
 //!
 //! A session can leave and return before the first confirmation arrives. Each stay then has its own buffer, because the
@@ -33,7 +33,8 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::{
     Rooms,
     service::Shared,
-    wire::{Payload, SessionMove},
+    session_id::SessionId,
+    wire::{MoveCause, Payload, SessionMove},
 };
 
 /// Time to wait for the previous node to finish delivering.
@@ -83,9 +84,9 @@ impl Rooms {
     }
 }
 
-/// Builds an arrival with the session's bind time, which distinguishes it from other sessions with its full JID.
+/// Builds an arrival with the session's ID.
 fn session_arrival(session: &Session, room: Jid) -> Stanza {
-    let bound_at = session.client.bound_at.as_millisecond().to_string();
+    let bound_at = SessionId::of(session).0.to_string();
     arrival(&session.jid, room).child(&Element::new(BOUND_MARKER, NS).attr("at", bound_at.as_str()))
 }
 
@@ -99,12 +100,18 @@ pub(crate) fn is_arrival(stanza: &Stanza) -> bool {
     stanza.kind == Kind::Presence(PresenceType::Probe)
 }
 
-/// Returns when the sender of an [arrival](is_arrival) was bound, in Unix milliseconds.
-pub(crate) fn bind_time(stanza: &Stanza) -> Option<i64> {
+/// Returns the session that an [arrival](is_arrival) announces.
+pub(crate) fn arriving_session(stanza: &Stanza) -> Option<SessionId> {
     if !is_arrival(stanza) {
         return None;
     }
-    stanza.find(BOUND_MARKER, NS)?.to_element().get("at")?.parse().ok()
+    stanza
+        .find(BOUND_MARKER, NS)?
+        .to_element()
+        .get("at")?
+        .parse()
+        .ok()
+        .map(SessionId)
 }
 
 /// Returns whether `stanza` is the [arrival](is_arrival) of a session whose join is unconfirmed.
@@ -141,7 +148,8 @@ pub(crate) fn is_departure(stanza: &Stanza) -> bool {
 }
 
 /// Tells a session's next relay that this one has delivered everything, by the same route as those stanzas.
-pub(crate) fn confirm_delivery(cx: &Context, shared: &Arc<Shared>, room: &Jid, moved: SessionMove) {
+pub(crate) fn confirm_delivery(cx: &Context, shared: &Arc<Shared>, room: &Jid, mut moved: SessionMove) {
+    moved.has_gap &= moved.cause != MoveCause::NewVisit;
     match cx.session_node(&moved.session) {
         Some(node) if node != moved.to && node != cx.node() => {
             // If this fails, the session may have a gap, and the next relay times out.
@@ -323,7 +331,7 @@ mod tests {
             id: LogId::from_raw(id),
             session: session.clone(),
             to: 1,
-            bound_at: None,
+            cause: MoveCause::Arrival,
             has_gap: false,
         }
     }

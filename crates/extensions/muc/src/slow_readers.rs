@@ -9,7 +9,10 @@ use base::limits::{Bound, Limit, Unit};
 use protocol::{Condition, Jid, Kind, PresenceType, Stanza, StanzaError};
 use router::{Context, MAX_INBOX_BYTES};
 
-use crate::wire::Update;
+use crate::{
+    session_id::{SessionId, are_distinct},
+    wire::Update,
+};
 
 /// Number of stanzas between inbox checks. Checks are sampled because each stanza may have thousands of recipients.
 const CHECK_STANZAS: usize = 32;
@@ -39,6 +42,7 @@ pub(crate) struct SlowReaders {
 }
 
 struct PendingRemoval {
+    session_id: Option<SessionId>,
     /// Number of the removal request.
     request: i64,
     /// Cleared when the client leaves this node's record, because the room has either removed or moved it.
@@ -58,8 +62,9 @@ impl SlowReaders {
     }
 
     /// Suspends delivery to `client` until the removal `request` has been handled.
-    pub(crate) fn add(&mut self, client: Jid, request: i64) {
+    pub(crate) fn add(&mut self, client: Jid, session_id: Option<SessionId>, request: i64) {
         let removal = PendingRemoval {
+            session_id,
             request,
             is_suspended: true,
         };
@@ -80,6 +85,14 @@ impl SlowReaders {
 
     /// Resumes delivery to the clients that `update` removes, so that they receive their unavailable presence.
     pub(crate) fn update(&mut self, update: &Update) {
+        // The room ignores a request to remove a session that has been replaced.
+        for session in &update.delta.sessions {
+            let pending = self.pending_removals.get(&session.jid);
+            if pending.is_some_and(|removal| are_distinct(removal.session_id, session.id)) {
+                self.pending_removals.remove(&session.jid);
+            }
+        }
+
         for client in &update.delta.removed_sessions {
             if let Some(removal) = self.pending_removals.get_mut(client) {
                 removal.is_suspended = false;
@@ -121,7 +134,7 @@ mod tests {
     fn moved_client_awaits_removal_until_the_request_is_acked() {
         let carol: Jid = "carol@localhost/a".parse().expect("the JID is valid");
         let mut readers = SlowReaders::default();
-        readers.add(carol.clone(), 2);
+        readers.add(carol.clone(), None, 2);
         assert!(readers.is_suspended(&carol));
 
         let mut update = Update {

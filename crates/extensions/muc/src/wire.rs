@@ -18,7 +18,7 @@ use router::MAX_SERVICE_MESSAGE;
 use serde::{Deserialize, Serialize};
 use storage::{LogId, Provenance};
 
-use crate::{message_log::RequestId, service::NAME};
+use crate::{message_log::RequestId, service::NAME, session_id::SessionId};
 
 /// Maximum size of a stanza sent to a room. Leaves space in a cluster message for the recipient list.
 pub(crate) const MAX_STANZA_BYTES: usize = MAX_SERVICE_MESSAGE / 10 * 6;
@@ -79,10 +79,20 @@ pub(crate) struct SessionMove {
     pub(crate) session: Jid,
     /// The session's new node.
     pub(crate) to: u64,
-    /// The session's bind time in Unix milliseconds, if it expects to continue where the previous relay left off.
-    pub(crate) bound_at: Option<i64>,
+    pub(crate) cause: MoveCause,
     /// Set in a confirmation if the session may have missed stanzas on an earlier relay.
     pub(crate) has_gap: bool,
+}
+
+/// The reason for a [`SessionMove`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum MoveCause {
+    /// The session announced its arrival, and expects to continue where the previous relay left off.
+    Arrival,
+    /// The room changed the session's route without such an announcement.
+    Reroute,
+    /// The previous relay served another session or an earlier visit, so its gaps are irrelevant.
+    NewVisit,
 }
 
 /// A client's stanza, forwarded to the owner node.
@@ -91,6 +101,8 @@ pub(crate) struct Request {
     pub(crate) request_id: RequestId,
     #[serde(with = "stanza")]
     pub(crate) stanza: Stanza,
+    /// The session that sent the stanza, or on whose behalf it was sent.
+    pub(crate) session_id: Option<SessionId>,
     /// Whether the sender's node is closing its client streams, because it is shutting down or fenced.
     pub(crate) is_node_closing: bool,
     /// See [`router::RoutingState::screened_recipients`].
@@ -176,6 +188,7 @@ pub(crate) struct RecordDelta {
 pub(crate) struct SessionRecord {
     #[serde(with = "jid")]
     pub(crate) jid: Jid,
+    pub(crate) id: Option<SessionId>,
     pub(crate) nick: String,
     pub(crate) role: String,
     /// The affiliation last announced in presence.
@@ -291,6 +304,7 @@ mod tests {
         let stanza = |xml: &str| Stanza::parse(xml.as_bytes()).unwrap();
         let session = SessionRecord {
             jid: "hag66@shakespeare.lit/pda".parse().unwrap(),
+            id: Some(SessionId(11)),
             nick: "thirdwitch".into(),
             role: "participant".into(),
             affiliation: "none".into(),
@@ -327,7 +341,7 @@ mod tests {
             id: LogId::from_raw(10),
             session: room.clone(),
             to: 7,
-            bound_at: Some(11),
+            cause: MoveCause::Arrival,
             has_gap: false,
         };
         for payload in [

@@ -41,6 +41,7 @@ pub(super) fn handle(request: &mut RoomRequest<'_>, join: &Join) -> Result<(), S
     slots::check_quota(request, &presence)?;
     occupant.sessions.push(OccupantSession {
         jid: request.sender.clone(),
+        id: request.inputs.session_id,
         node: request.inputs.node,
         presence,
     });

@@ -52,6 +52,7 @@ pub(super) fn change(
     check_change(request, new)?;
     let session = OccupantSession {
         jid: request.sender.clone(),
+        id: request.room.occupants.session_id(request.sender),
         node: request.inputs.node,
         presence,
     };

@@ -16,7 +16,7 @@ use crate::{
     notification::{Cause, Notification, PresenceAnnouncement, status},
     occupants::Occupant,
     record::Record,
-    wire::{Delivery, SessionRecord},
+    wire::{Delivery, MoveCause, SessionRecord},
 };
 
 /// Time to wait for the shutdown presence to be sent to remote servers.
@@ -208,7 +208,7 @@ impl Room {
     /// Moves a remote occupant's session to this node because the node `from` is shutting down.
     pub(super) fn adopt_remote_session(&mut self, session: &Jid, from: u64) {
         if from != self.cx.node() && self.state.occupants.session_node(session) == Some(from) {
-            self.move_session(session, self.cx.node(), None);
+            self.move_session(session, self.cx.node(), MoveCause::Reroute);
         }
     }
 }

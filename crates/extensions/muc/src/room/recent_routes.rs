@@ -15,7 +15,7 @@ use super::Room;
 use crate::{
     durable_occupancy::is_remote,
     state::RoomState,
-    wire::{Payload, SessionMove},
+    wire::{MoveCause, Payload, SessionMove},
 };
 
 /// Time after which a live node is assumed to have delivered a stanza.
@@ -93,7 +93,7 @@ impl Room {
             id: self.cx.storage().log().next_id(),
             session: session.clone(),
             to: node,
-            bound_at: None,
+            cause: MoveCause::NewVisit,
             has_gap: false,
         };
         self.send(node, Payload::Moved(moved.clone()));

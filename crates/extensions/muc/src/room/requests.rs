@@ -22,10 +22,10 @@ use crate::{
     rate_limits::{Traffic, TrafficClass},
     request::{IqRequest, MessageRequest, PresenceRequest, Request},
     room_request::{Output, RoomRequest},
-    session_transfer::{bind_time, expected_nick, is_arrival, is_departure, marks_persisted},
+    session_transfer::{expected_nick, is_arrival, is_departure, marks_persisted},
     trust_level::TrustLevel,
     unloaded::is_join,
-    wire,
+    wire::{self, MoveCause},
 };
 
 impl Room {
@@ -65,31 +65,10 @@ impl Room {
             self.adopt_remote_session(&sender, node);
             return self.send_ack(node, request_id.number);
         }
+        if self.update_place(&sender, node, &request).await {
+            return self.send_ack(node, request_id.number);
+        }
         let recorded_node = self.state.occupants.session_node(&sender);
-        let is_elsewhere = recorded_node.is_some_and(|recorded_node| recorded_node != node);
-        let current_node = self.cx.session_node(&sender);
-        if request.is_session_end && self.end_contested_session(&sender, node).await {
-            return self.send_ack(node, request_id.number);
-        }
-        if request.is_session_end && is_elsewhere && current_node == recorded_node {
-            // A new session with the same full JID has taken this one's place in the room.
-            return self.send_ack(node, request_id.number);
-        }
-        // Trust a fresh arrival over the local session table: the new node may learn of a move before this node does.
-        // One that only marks the session as stored announces no move, and may come from a node that it has since left.
-        let may_be_stale = (request.is_retry || marks_persisted(stanza)) && current_node == recorded_node;
-        if is_elsewhere && (current_node == Some(node) || is_arrival(stanza) && !may_be_stale) {
-            self.yield_to_rival(&sender, node, &request);
-            self.move_session(&sender, node, bind_time(stanza));
-        }
-        if is_join(stanza) {
-            if recorded_node.is_none() {
-                self.order_after_previous_visit(&sender, node);
-            }
-            self.check_for_joining_rival(&sender, node);
-            self.durable_occupants.mark_adopted(&sender);
-            self.forget_rejoining_rival(&sender, node);
-        }
         if is_arrival(stanza) {
             if recorded_node.is_none()
                 && let Some(nick) = expected_nick(stanza)
@@ -124,6 +103,53 @@ impl Room {
         }
         self.refresh_groups().await;
         self.delete_if_abandoned().await;
+    }
+
+    /// Updates which session and node hold the sender's place in the room. Returns `true` if `request` needs no further
+    /// handling.
+    async fn update_place(&mut self, sender: &Jid, node: u64, request: &wire::Request) -> bool {
+        let stanza = &request.stanza;
+        let recorded_node = self.state.occupants.session_node(sender);
+        let is_elsewhere = recorded_node.is_some_and(|recorded_node| recorded_node != node);
+        let current_node = self.cx.session_node(sender);
+        let is_other = self.is_held_by_other(sender, request.session_id);
+        if request.is_session_end && self.end_contested_session(sender, node, request.session_id).await {
+            return true;
+        }
+        if request.is_session_end && is_elsewhere && (is_other || current_node == recorded_node) {
+            // A new session with the same full JID has taken this one's place in the room.
+            return true;
+        }
+
+        // Trust a fresh arrival over the local session table: the new node may learn of a move before this node does.
+        // One that only marks the session as stored announces no move, and may come from a node that it has since left.
+        let may_be_stale = (request.is_retry || marks_persisted(stanza)) && current_node == recorded_node;
+        if is_other && !request.is_session_end {
+            if self.contest_place(sender, node, request).await {
+                return true;
+            }
+        } else if is_elsewhere && (current_node == Some(node) || is_arrival(stanza) && !may_be_stale) {
+            let cause = if is_arrival(stanza) {
+                MoveCause::Arrival
+            } else {
+                MoveCause::Reroute
+            };
+            self.yield_to_rival(sender, node, request);
+            self.move_session(sender, node, cause);
+        }
+
+        if is_join(stanza) {
+            self.check_for_joining_rival(sender, node);
+            if !self.is_held_by_other(sender, request.session_id) {
+                self.durable_occupants.mark_adopted(sender);
+                match recorded_node {
+                    Some(_) => self.identify_session(sender, request.session_id),
+                    None => self.order_after_previous_visit(sender, node),
+                }
+            }
+            self.forget_rejoining_rival(sender, node);
+        }
+        false
     }
 
     async fn try_handle(&mut self, node: u64, sender: &Jid, forwarded: &wire::Request) -> Result<(), StanzaError> {
@@ -192,6 +218,7 @@ impl Room {
         )
         .await?;
         (inputs.node, inputs.request_id) = (node, Some(request_id));
+        inputs.session_id = forwarded.session_id;
 
         match (&request, self.room_id) {
             // This server rejects only private messages with these errors, so they can be passed on to the author. A

@@ -6,7 +6,7 @@
 //!
 //! The room adopts one of the sessions. The others are *rivals*, which believe that they are in the room but have not
 //! been caught up. The router then ends all sessions but one, in any order. A copy that was restored from the database
-//! may end without a departure.
+//! may end without a departure. It shares the original's [`SessionId`], so rivals are tracked by node.
 //!
 //! Only the current owner knows the rivals, so their relays mark their requests for the next one, and keep a
 //! [timeout](crate::dropped_sessions) as a fallback.
@@ -18,6 +18,7 @@ use crate::{
     durable_occupancy::is_remote,
     merge,
     notification::status,
+    session_id::SessionId,
     session_transfer::{is_arrival, marks_persisted},
     unloaded::is_join,
     wire::{Delivery, Request, SessionRecord, Update},
@@ -36,10 +37,15 @@ impl Room {
     /// Records a session that joins through `node` as a rival if the room keeps serving its full JID through another
     /// node. This node's session directory may be behind, so either session may be the one that is about to end.
     pub(super) fn check_for_joining_rival(&mut self, session: &Jid, node: u64) {
+        if !is_remote(&self.cx, session) && !self.durable_occupants.is_detached(session) {
+            self.add_rival(session, node);
+        }
+    }
+
+    /// Records the session on `node` as a rival if the room serves its full JID through another node.
+    pub(super) fn add_rival(&mut self, session: &Jid, node: u64) {
         if let Some(occupant) = self.state.occupants.by_session(session)
             && self.state.occupants.session_node(session) != Some(node)
-            && !is_remote(&self.cx, session)
-            && !self.durable_occupants.is_detached(session)
         {
             self.rival_sessions
                 .retain(|contested, _| self.state.occupants.by_session(contested).is_some());
@@ -85,7 +91,7 @@ impl Room {
     }
 
     /// Handles the end of the session on `node` if its full JID is contested. Returns `false` if it is not.
-    pub(super) async fn end_contested_session(&mut self, session: &Jid, node: u64) -> bool {
+    pub(super) async fn end_contested_session(&mut self, session: &Jid, node: u64, id: Option<SessionId>) -> bool {
         let Some(mut rivals) = self.rival_sessions.remove(session) else {
             return false;
         };
@@ -97,7 +103,8 @@ impl Room {
 
         if let Some(recorded_node) = recorded_node {
             let is_caught_up = !rivals.contains_key(&recorded_node);
-            if is_caught_up && recorded_node != node && self.cx.session_node(session) == Some(recorded_node) {
+            let survives = self.is_held_by_other(session, id) || self.cx.session_node(session) == Some(recorded_node);
+            if is_caught_up && recorded_node != node && survives {
                 if !rivals.is_empty() {
                     self.rival_sessions.insert(session.clone(), rivals);
                 }

@@ -31,7 +31,8 @@ use crate::{
     merge::{add_session, announce_new_occupants, catch_up_notifications},
     notification::{Notification, Recipients},
     record::{Record, keep_recent},
-    wire::{self, Delivery, Payload, Report, SessionMove},
+    session_id::SessionId,
+    wire::{self, Delivery, MoveCause, Payload, Report, SessionMove},
 };
 
 /// State of a takeover in progress.
@@ -222,9 +223,12 @@ impl Room {
                     }
                     // Only this node's record describes a renumbered session.
                     if !self.renumbered_sessions.contains(&session.jid)
+                        && !self.is_held_by_other(&session.jid, session.id)
                         && self.durable_occupants.mark_adopted(&session.jid)
                     {
-                        Arc::make_mut(&mut self.state.occupants).set_node(&session.jid, node);
+                        let occupants = Arc::make_mut(&mut self.state.occupants);
+                        occupants.set_node(&session.jid, node);
+                        occupants.set_session_id(&session.jid, session.id);
                     }
                 } else if self.durable_occupants.is_detached(&session.jid) {
                     self.durable_occupants.detach(&session.jid, RECOVERY_TIMEOUT);
@@ -343,7 +347,7 @@ impl Room {
                 lost.push(session);
             } else {
                 // The session's node may have rejoined, and an update would overwrite the record that it must report.
-                self.move_session(&session, local_node, None);
+                self.move_session(&session, local_node, MoveCause::Reroute);
             }
         }
         if !missed.is_empty() {
@@ -368,16 +372,17 @@ impl Room {
         };
         let new_node = |session: &Jid| match is_remote(&self.cx, session) {
             true => peer,
+            false if self.is_held_by_other(session, SessionId::current(&self.cx, session)) => None,
             false => self.cx.session_node(session).filter(|node| *node != local_node),
         };
         let moved = sessions.filter_map(|(_, session)| Some((session.jid.clone(), new_node(&session.jid)?)));
         for (session, node) in moved.collect::<Vec<_>>() {
-            self.move_session(&session, node, None);
+            self.move_session(&session, node, MoveCause::Reroute);
         }
     }
 
-    /// Routes the session's stanzas through `node` from now on. For `bound_at`, see [`SessionMove::bound_at`].
-    pub(super) fn move_session(&mut self, session: &Jid, node: u64, bound_at: Option<i64>) {
+    /// Routes the session's stanzas through `node` from now on.
+    pub(super) fn move_session(&mut self, session: &Jid, node: u64, cause: MoveCause) {
         let Some(from) = self.state.occupants.session_node(session) else {
             return;
         };
@@ -385,7 +390,7 @@ impl Room {
             id: self.cx.storage().log().next_id(),
             session: session.clone(),
             to: node,
-            bound_at,
+            cause,
             has_gap: false,
         };
         let is_orderly = self.is_alive(from);
