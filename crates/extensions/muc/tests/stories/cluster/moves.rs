@@ -7,7 +7,7 @@ use router::JoinState;
 use testkit::{test_cluster::ClusterHarness, test_rooms::join, test_router::Client};
 use tokio::time;
 
-use crate::cluster::support::{Coven, ROOM, delivered, full_jid, join_on_node, lost, message};
+use crate::cluster::support::{Coven, ROOM, delivered, full_jid, join_as_successor, join_on_node, lost, message};
 
 #[tokio::test]
 async fn moved_client_misses_nothing_when_previous_node_fails() {
@@ -258,6 +258,84 @@ async fn removal_forwarded_by_previous_node_is_tracked_unless_superseded() {
         cluster.settle().await;
         assert_eq!(carol.session.joined_rooms().first().map(|room| room.standing), expected);
     }
+}
+
+#[tokio::test]
+async fn late_leave_or_removal_request_does_not_apply_to_successor() {
+    let from = full_jid("carol");
+    let error = "<error type='wait'><resource-constraint xmlns='urn:ietf:params:xml:ns:xmpp-stanzas'/></error>";
+    for xml in [
+        format!("<presence type='unavailable' from='{from}' to='{ROOM}/carol'/>"),
+        format!("<presence type='error' from='{from}' to='{ROOM}'>{error}</presence>"),
+    ] {
+        let Coven {
+            cluster,
+            mut bob,
+            carol,
+            ..
+        } = Coven::open().await;
+        cluster.cut(3, 1);
+        let cx = cluster.harness(3).router.context();
+        cx.send(Stanza::parse(xml.as_bytes()).expect("valid stanza")).await;
+        cluster.settle().await;
+        let previous = carol.session.clone();
+        carol.leaves().await;
+        cluster.settle().await;
+        let mut successor = join_as_successor(&cluster, 2, &previous).await;
+        successor.skips();
+
+        cluster.heal(3, 1);
+        cluster.settle().await;
+        bob.sends(&message("hi")).await;
+        cluster.settle().await;
+        successor.receives(&delivered("bob", "carol", "hi"));
+        successor.receives_nothing();
+    }
+}
+
+#[tokio::test]
+async fn arrival_does_not_continue_another_session_that_ended_silently() {
+    let Coven {
+        cluster,
+        mut alice,
+        carol,
+        ..
+    } = Coven::open().await;
+    let _other_device = cluster.harness(3).client("carol@localhost/b").await;
+    cluster.cut(3, 1);
+    // Without a departure, the previous relay has no gap to report.
+    let previous = carol.session.clone();
+    drop(previous.take_directed());
+    carol.leaves().await;
+    cluster.settle().await;
+    let successor = join_as_successor(&cluster, 3, &previous).await;
+    let mut successor = cluster.resume(&successor, 3, 2).await;
+    alice.sends(&message("hi")).await;
+    cluster.settle().await;
+
+    let received = received_after_timeouts(&cluster, &mut successor).await;
+    assert!(received.contains("code='333'"), "{received}");
+    assert!(!received.contains("<body>"), "{received}");
+}
+
+#[tokio::test]
+async fn leave_lost_with_previous_node_still_removes_the_occupant() {
+    let Coven {
+        cluster,
+        mut bob,
+        mut carol,
+        ..
+    } = Coven::open().await;
+    cluster.cut(3, 1);
+    carol
+        .sends(&format!("<presence type='unavailable' to='{ROOM}/carol'/>"))
+        .await;
+    let _resumed = cluster.resume(&carol, 3, 2).await;
+    cluster.kill(3).await;
+    cluster.settle().await;
+
+    let received = received_after_timeouts(&cluster, &mut bob).await;
+    assert_eq!(received.matches("code='333'").count(), 1, "{received}");
 }
 
 /// Lets the relays' timeouts expire, and returns everything that the client has received.

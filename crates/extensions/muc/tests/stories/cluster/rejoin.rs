@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use router::{ClientInfo, ConflictPolicy, Service};
-use testkit::{test_rooms::join, test_router::Client};
+use router::Service;
+use testkit::test_router::Client;
 use tokio::time::{self, sleep};
 
-use crate::cluster::support::{Coven, ROOM, delivered, join_on_node, message};
+use crate::cluster::support::{Coven, ROOM, delivered, join_as_successor, join_on_node, message};
 
 #[tokio::test]
 async fn adopted_session_keeps_its_place_when_its_rival_ends() {
@@ -19,20 +19,7 @@ async fn adopted_session_keeps_its_place_when_its_rival_ends() {
     cluster.expel(3).await;
     cluster.settle().await;
 
-    // With the harness's fixed bind time, both sessions would look like one that has moved.
-    let later_login = ClientInfo {
-        bound_at: storage::time(1),
-        ..rival.session.client.clone()
-    };
-    let node = cluster.harness(2);
-    let account = node.account("carol@localhost").await;
-    let bound = node
-        .router
-        .bind(&account, rival.session.jid.clone(), later_login, ConflictPolicy::Reject)
-        .await;
-    let mut adopted = node.client_for_session(bound.expect("the resource is free"));
-    adopted.sends(&join(&format!("{ROOM}/carol"))).await;
-    cluster.settle().await;
+    let mut adopted = join_as_successor(&cluster, 2, &rival.session).await;
     cluster.join_router(4, &cluster.harness(3).router).await;
     cluster.settle().await;
 

@@ -1,6 +1,7 @@
 //! Fixture and stanza builders for a room that spans three nodes.
 
 use muc::{Rooms, Settings};
+use router::{ClientInfo, ConflictPolicy, Session};
 use testkit::{
     test_cluster::ClusterHarness,
     test_rooms::{accept_defaults, join},
@@ -48,6 +49,25 @@ impl Coven {
 pub(crate) async fn join_on_node(cluster: &ClusterHarness, node: u64, name: &str) -> Client {
     let mut client = cluster.harness(node).online(&full_jid(name)).await;
     client.sends(&join(&format!("{ROOM}/{name}"))).await;
+    cluster.settle().await;
+    client
+}
+
+/// Binds the full JID of `previous` on `node` and joins the room as `carol`. With the harness's fixed bind time, both
+/// sessions would look like one that has moved.
+pub(crate) async fn join_as_successor(cluster: &ClusterHarness, node: u64, previous: &Session) -> Client {
+    let later_login = ClientInfo {
+        bound_at: storage::time(1),
+        ..previous.client.clone()
+    };
+    let node = cluster.harness(node);
+    let account = node.account(previous.account.jid.as_str()).await;
+    let bound = node
+        .router
+        .bind(&account, previous.jid.clone(), later_login, ConflictPolicy::Reject)
+        .await;
+    let mut client = node.client_for_session(bound.expect("the resource is free"));
+    client.sends(&join(&format!("{ROOM}/carol"))).await;
     cluster.settle().await;
     client
 }
