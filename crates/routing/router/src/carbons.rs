@@ -16,13 +16,7 @@ use std::{
     sync::Arc,
 };
 
-use protocol::{
-    Jid, Kind, MessageType, Stanza, ns,
-    xep::{
-        carbons::{self, Carbon},
-        stanza_id::StanzaId,
-    },
-};
+use protocol::{Jid, Kind, MessageType, Stanza, xep::carbons::Carbon};
 use storage::LogId;
 
 use crate::{
@@ -117,15 +111,6 @@ pub(crate) fn should_copy_received(stanza: &Stanza, session: Option<&Session>) -
         (Kind::Message(MessageType::Error), Some(session)) => session.copied_messages.lock().matches_error(stanza),
         _ => should_carbon_copy(stanza, Carbon::Received),
     }
-}
-
-/// Returns the row ID of the offline message wrapped in a `<received/>` carbon, taken from the message's stanza ID.
-pub(crate) fn original_log_id(copy: &Stanza) -> Option<LogId> {
-    if !copy.has("received", ns::CARBONS) {
-        return None;
-    }
-    let (_, message) = carbons::unwrap_carbon(copy)?;
-    StanzaId::find(&message, copy.from.as_ref()?)?.id.parse().ok()
 }
 
 /// Prepares a stored message for `session`, wrapping it in a carbon if it was addressed to another resource and the
@@ -254,8 +239,8 @@ impl Carbons {
             if !self.admission.admit(session, &copy).is_continue() {
                 continue;
             }
-            if direction == Carbon::Received {
-                session.record_carbon(row);
+            if direction == Carbon::Received && row.is_some_and(|row| !session.claim_for_carbon(row)) {
+                continue;
             }
             let delivery = self.tracer.with_trace(
                 session,

@@ -118,6 +118,7 @@ pub use account::{
 };
 pub use accounts::Accounts;
 pub use admission::{Admission, room_removal_presence};
+pub use archive_reads::ReplayAction;
 pub use async_trait::async_trait;
 pub use bind::ConflictPolicy;
 pub use context::Context;

@@ -13,7 +13,7 @@ use protocol::{Condition, Kind, MessageType, Stanza, StanzaError, ns};
 use push::mark_replayed;
 use router::{
     Account, AckGuard, Context, Delivery, Disco, Feature, FilterResult, LockError, LogCursor, MessageStore, Providers,
-    ReplayOutcome, Session, Step, UndeliveredMessage, Xep, async_trait, read_stored, should_store,
+    ReplayAction, ReplayOutcome, Session, Step, UndeliveredMessage, Xep, async_trait, read_stored, should_store,
 };
 use storage::{LogId, StoredMessage};
 
@@ -324,16 +324,16 @@ fn send_row(cx: &Context, session: &Session, row: &StoredMessage) -> SendResult 
         cx.discard_message(session, row.id);
         return SendResult::Skipped;
     }
-    let is_left_to_archive = row.is_archived && session.reads_from_archive(row.id);
-    if is_left_to_archive && session.link_to_carbon(row.id) {
+    let action = session.claim_for_replay(row);
+    if action == ReplayAction::AwaitCarbon {
         if session.inbox.is_closed() {
             cx.unlock_messages(session, &[row.id]);
             return SendResult::SessionEnded;
         }
         return SendResult::Skipped;
     }
-    if is_left_to_archive || is_from_blocked(cx, account, &stanza) {
-        if !is_left_to_archive {
+    if action == ReplayAction::Acknowledge || is_from_blocked(cx, account, &stanza) {
+        if action == ReplayAction::Send {
             cx.tracer().trace(&stanza, Step::BlockedByRecipient);
         }
         cx.storage().log().acknowledge(account.id, [row.id]);

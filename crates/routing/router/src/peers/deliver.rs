@@ -4,14 +4,14 @@
 
 use std::sync::Arc;
 
-use protocol::{Condition, Jid, Kind, MessageType, Stanza, StanzaError, xep::carbons::Carbon};
+use protocol::{Condition, Jid, Kind, MessageType, Stanza, StanzaError, ns, xep::carbons::Carbon};
 use storage::LogId;
 
 use super::{
     Inbound,
     frame::{self, MessageOutcome, Target},
 };
-use crate::{Delivery, FilterResult, Router, Session, Trace, carbons::original_log_id};
+use crate::{Delivery, FilterResult, Router, Session, Trace};
 
 /// A stanza's row in the message log, and the row that must be delivered before it.
 #[derive(Clone, Copy)]
@@ -163,16 +163,18 @@ impl Inbound {
         let Some(carbon) = frame::decode_stanza(node, carbon) else {
             return;
         };
-        let row = original_log_id(&carbon);
+        let is_received = carbon.has("received", ns::CARBONS);
         for target in to {
             let Ok(jid) = target.jid.parse::<Jid>() else { continue };
             if let Some(session) = self.transfers.find_session(target.generation, &jid)
                 && !position.is_some_and(|id| session.position.is_filled(id))
                 && self.admission.admit(&session, &carbon).is_continue()
             {
-                session.record_carbon(row);
                 if let Some(id) = position {
                     session.position.receive(id);
+                    if is_received && !session.claim_for_carbon(id) {
+                        continue;
+                    }
                 }
                 let delivery = Delivery::carbon(carbon.clone().to(jid), position);
                 let push = |delivery| {
