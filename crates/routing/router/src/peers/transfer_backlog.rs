@@ -92,6 +92,9 @@ impl SessionTransfers {
         queued.append(&mut held);
         if is_complete {
             outgoing_transfers.remove(&session.generation);
+            if is_intact {
+                self.send_gaps(session, to);
+            }
             let frame = Frame::TransferComplete {
                 to: target(session, moved_to.generation),
                 is_intact: is_intact && queued.is_empty(),
@@ -119,6 +122,18 @@ impl SessionTransfers {
             });
         }
         is_complete
+    }
+
+    /// Forwards the session's resync gaps. They precede `TransferComplete`, so losing them fails the resumption.
+    fn send_gaps(&self, session: &Session, to: u64) {
+        for gap in self.resync.gaps.take_for_transfer(session) {
+            let frame = Frame::Gap {
+                session: session.jid.as_str(),
+                account: session.account.id,
+                gap,
+            };
+            self.cluster_state.send(to, &frame);
+        }
     }
 
     /// Forwards one entry, returning `false` if the new node is dead. For a row reference, the new node reads the

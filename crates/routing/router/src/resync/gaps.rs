@@ -1,7 +1,8 @@
 //! Resends state that individual sessions may have missed.
 //!
 //! A [`Gap`] names the state, never its value, so filling it late or twice is harmless. Gaps are filled in the
-//! background after a resync run has reached the database, and follow their session to other nodes.
+//! background after a resync run has reached the database, and follow their session to other nodes. A transfer
+//! forwards them before it completes, so a resumed stream does not depend on its old node's next pass.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -142,6 +143,15 @@ impl Gaps {
         if timeout(HANDOVER_TIMEOUT, join_all(handovers)).await.is_err() {
             tracing::warn!(target: "router", "timed out handing over pending resyncs to other nodes");
         }
+    }
+
+    /// Removes and returns the gaps of a session that has moved, including those that the current pass has taken.
+    pub(crate) fn take_for_transfer(&self, session: &Session) -> BTreeSet<Gap> {
+        let key = (session.jid.to_string(), session.account.id);
+        let mut by_session = self.by_session.lock();
+        let mut gaps = by_session.remove(&key).unwrap_or_default();
+        gaps.extend(self.in_progress.lock().remove(&key).unwrap_or_default());
+        gaps.into_iter().map(Gap::for_peer).collect()
     }
 
     pub(crate) fn insert(&self, address: String, account: AccountId, gaps: impl IntoIterator<Item = Gap>) {
