@@ -312,13 +312,34 @@ async fn stopping_node_hands_over_gaps_of_moved_session() {
         .await;
     let cx = cluster.harness(1).router.context();
     let gap = Gap::BlocklistItem("tybalt@localhost".to_owned());
+    let mut moved = cluster.resume(&phone, 1, 2).await;
+    cx.resync()
+        .gaps
+        .add(&phone.session.jid, phone.session.account.id, [gap]);
+
+    cx.resync().gaps.hand_over(&cx).await;
+    cluster.leave(1).await;
+    resync(&cluster, 2).await;
+    cluster.settle().await;
+    assert!(std::iter::from_fn(|| moved.next_stanza()).any(|stanza| stanza.find("unblock", ns::BLOCKING).is_some()));
+}
+
+#[tokio::test]
+async fn gaps_of_moved_session_survive_crash_of_old_node() {
+    let cluster = ClusterHarness::open(2).await;
+    let mut phone = cluster.harness(1).online("juliet@localhost/phone").await;
+    phone
+        .sends("<iq type='get' id='list'><blocklist xmlns='urn:xmpp:blocking'/></iq>")
+        .await;
+    let cx = cluster.harness(1).router.context();
+    let gap = Gap::BlocklistItem("tybalt@localhost".to_owned());
     cx.resync()
         .gaps
         .add(&phone.session.jid, phone.session.account.id, [gap]);
     let mut moved = cluster.resume(&phone, 1, 2).await;
 
-    cx.resync().gaps.hand_over(&cx).await;
-    cluster.leave(1).await;
+    cluster.kill(1).await;
+    cluster.settle().await;
     resync(&cluster, 2).await;
     cluster.settle().await;
     assert!(std::iter::from_fn(|| moved.next_stanza()).any(|stanza| stanza.find("unblock", ns::BLOCKING).is_some()));
