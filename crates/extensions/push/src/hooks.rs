@@ -8,11 +8,14 @@ use futures_util::future::BoxFuture;
 use protocol::{Jid, Stanza};
 use router::{
     Account, Delivery, DeviceHooks, DisconnectedStream, EnqueueError, HibernatedSession, HibernatedStream, Hibernation,
-    JoinedRoom, Router, RoutingState, Session, SessionEntry, TransferredSession,
+    JoinedRoom, RoomReplay, Router, RoutingState, Session, SessionEntry, TransferredSession,
 };
 use storage::StorageError;
 
-use crate::Devices;
+use crate::{
+    Devices,
+    hibernation::{export_replay, import_replay, record_history, resume_replay},
+};
 
 #[async_trait]
 impl DeviceHooks for Devices {
@@ -62,8 +65,15 @@ impl DeviceHooks for Devices {
         self.rooms.on_transferred_presence(router, session, presence);
     }
 
+    fn stanza_transferred(&self, session: &Session, stanza: &Stanza) {
+        record_history(session, stanza);
+    }
+
     fn transfer_finished(&self, router: &Arc<Router>, session: &Arc<Session>) {
         self.rooms.apply_transferred_removals(router, session);
+        if !session.is_hibernating() {
+            resume_replay(router, session);
+        }
     }
 
     fn presence_admitted(&self, session: &Session, stanza: &Stanza) {
@@ -90,12 +100,17 @@ impl DeviceHooks for Devices {
         self.records.end_or_keep_record(router, session)
     }
 
+    fn export_room_replay(&self, session: &Session) -> RoomReplay {
+        export_replay(session)
+    }
+
     fn moved_away(&self, router: &Arc<Router>, session: &Session) {
         self.waker.mark_acks_overdue(router, session);
     }
 
-    fn moved_here(&self, session: &Session, rooms: Vec<JoinedRoom>) {
+    fn moved_here(&self, session: &Session, rooms: Vec<JoinedRoom>, replay: RoomReplay) {
         self.rooms.adopt_rooms(session, rooms);
+        import_replay(session, replay);
     }
 
     async fn session_offered(&self, router: &Arc<Router>, transferred: TransferredSession) -> bool {

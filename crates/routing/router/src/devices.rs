@@ -11,6 +11,8 @@ use std::{any::Any, sync::Arc};
 use async_trait::async_trait;
 use futures_util::future::BoxFuture;
 use protocol::{Jid, Stanza};
+use serde::{Deserialize, Serialize};
+use storage::LogId;
 
 use crate::{
     Account, Context, Delivery, EnqueueError, JoinedRoom, Router, RoutingState, Session, SessionEntry,
@@ -59,6 +61,9 @@ pub trait DeviceHooks: Any + Send + Sync {
     /// already reflect.
     fn presence_transferred(&self, router: &Arc<Router>, session: &Arc<Session>, presence: &Stanza);
 
+    /// Called for every stanza that the session's old node forwards.
+    fn stanza_transferred(&self, session: &Session, stanza: &Stanza);
+
     /// Called once the session's old node has stopped forwarding stanzas.
     fn transfer_finished(&self, router: &Arc<Router>, session: &Arc<Session>);
 
@@ -81,11 +86,14 @@ pub trait DeviceHooks: Any + Send + Sync {
     /// not be announced.
     fn session_ending(&self, router: &Arc<Router>, session: &Session) -> bool;
 
+    /// Called when the session starts moving to another node. This node must not replay the returned messages.
+    fn export_room_replay(&self, session: &Session) -> RoomReplay;
+
     /// Called after the session has moved to another node.
     fn moved_away(&self, router: &Arc<Router>, session: &Session);
 
     /// Called when the session moves to this node with its joined `rooms`, before it is published.
-    fn moved_here(&self, session: &Session, rooms: Vec<JoinedRoom>);
+    fn moved_here(&self, session: &Session, rooms: Vec<JoinedRoom>, replay: RoomReplay);
 
     /// Called when a stopping peer offers a disconnected session. Returns whether this node accepted it.
     async fn session_offered(&self, router: &Arc<Router>, transferred: TransferredSession) -> bool;
@@ -106,6 +114,39 @@ pub trait DeviceHooks: Any + Send + Sync {
 
     /// Called when the account's profile has been reloaded from the database (see `resync`).
     fn profile_reloaded(&self, router: &Arc<Router>, account: &Account);
+}
+
+/// A moving session's progress in replaying the room messages that were buffered for its device.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct RoomReplay {
+    /// The messages that the new node has to replay.
+    pub scope: RoomReplayScope,
+    /// Fingerprints of the room history that the session has received, which the replay must not repeat.
+    pub history: Vec<u64>,
+}
+
+/// The buffered room messages that are still due to a session. The database may hold others whose deletion is pending.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub enum RoomReplayScope {
+    /// All of the device's messages.
+    #[default]
+    All,
+    /// The messages with a lower ID. The session buffered the others itself.
+    Before(LogId),
+    /// The messages with these IDs, in ascending order.
+    Only(Vec<LogId>),
+}
+
+impl RoomReplayScope {
+    /// Returns whether the message with this ID is due.
+    #[must_use]
+    pub fn contains(&self, id: LogId) -> bool {
+        match self {
+            Self::All => true,
+            Self::Before(end) => id < *end,
+            Self::Only(ids) => ids.binary_search(&id).is_ok(),
+        }
+    }
 }
 
 /// Observes the delivery of one message. See [`RoutingState::observer`].

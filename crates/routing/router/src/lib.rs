@@ -125,7 +125,7 @@ pub use context::Context;
 pub use core_components::Core;
 pub use database_timeout::{database_stanza_error, with_database_timeout};
 pub use delay::add_delay;
-pub use devices::{DeliveryObserver, DeviceHooks, DeviceState};
+pub use devices::{DeliveryObserver, DeviceHooks, DeviceState, RoomReplay, RoomReplayScope};
 pub use extensions::Extensions;
 pub use feature::{Disco, Feature, IqPayload, IqResult, IqTarget};
 pub use features::Features;

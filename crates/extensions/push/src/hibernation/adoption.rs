@@ -28,7 +28,8 @@ use tokio::{
 };
 
 use super::{
-    Disconnection, EndReason, HibernationTask, ResumableStream, hibernation_state, record::Record, restore_rooms,
+    Disconnection, EndReason, HibernationTask, Replay, ResumableStream, hibernation_state, record::Record,
+    restore_rooms,
 };
 use crate::Hibernator;
 
@@ -224,6 +225,7 @@ impl Hibernator {
             .new_session(record.entry.jid.clone(), account, record.client());
         session.restore(&record.entry, record.snapshot);
         restore_rooms(&session, record.rooms);
+        hibernation_state(&session).lock().replay = Replay::finished();
         session.stats.set_connected(false);
         let since = restore_stream(&session, &mut record.stream, now);
         router.bind_adopted(&session).await.map_err(|error| error.condition)?;

@@ -53,13 +53,13 @@ use serde::{Deserialize, Serialize};
 use storage::{Clock, Storage, SystemClock};
 use tokio::sync::{Notify, oneshot};
 
-use crate::{Devices, wake::UnackedStanzas};
+use crate::wake::UnackedStanzas;
 pub(crate) use backlog::BACKLOG;
 pub(crate) use record::PENDING_RECORD_WRITES;
 pub use record::Records;
-pub(crate) use room_buffer::BUFFERED_ROOM_MESSAGES;
 use room_buffer::Replay;
 pub use room_buffer::mark_replayed;
+pub(crate) use room_buffer::{BUFFERED_ROOM_MESSAGES, export_replay, import_replay, record_history, resume_replay};
 pub(crate) use rooms::{JoinedRooms, RoomTracker, is_author_of, is_in_room};
 pub(crate) use task::HibernationTask;
 
@@ -244,16 +244,7 @@ impl Hibernator {
         if session.can_hibernate() != hibernation_state(session).lock().is_recorded {
             self.records.update_record(router, session);
         }
-        if session.has_push() && session.priority().is_some() {
-            let router = router.clone();
-            let session = session.clone();
-            self.cluster_state.spawn(async move {
-                Devices::from_router(&router)
-                    .rooms
-                    .load_buffered(&router, &session)
-                    .await;
-            });
-        }
+        room_buffer::spawn_load(router, session);
         session.inbox.notify();
     }
 
@@ -267,10 +258,7 @@ impl Hibernator {
     }
 }
 
-/// Restores the joined rooms of a session that moved here from another node. The previous node has already replayed the
-/// session's buffered messages.
+/// Restores the joined rooms of a session that moved here from another node.
 pub(crate) fn restore_rooms(session: &Session, rooms: JoinedRooms) {
-    let mut state = hibernation_state(session).lock();
-    state.rooms = rooms;
-    state.replay = Replay::finished();
+    hibernation_state(session).lock().rooms = rooms;
 }

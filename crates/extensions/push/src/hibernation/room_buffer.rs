@@ -7,6 +7,9 @@
 //!
 //! A temporary room is treated as having no archive, because its archive is deleted when the last occupant leaves, and
 //! that occupant may be the hibernating session.
+//!
+//! The new session may itself hibernate or move to another node before it has joined all of its rooms. Its replay is
+//! then *suspended*: it remembers only which messages are due, and reloads them when the stream is resumed.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -17,7 +20,7 @@ use std::{
 
 use base::limits::{Bound, Limit, Unit};
 use protocol::{Child, Element, IqType, Jid, Kind, MessageType, Stanza, ns, xep::stanza_id::StanzaId};
-use router::{Delivery, Router, Session, frame, needs_attention};
+use router::{Delivery, RoomReplay, RoomReplayScope, Router, Session, frame, needs_attention};
 use storage::{HibernationChange, HibernationStore, LogId};
 
 use super::{hibernation_state, rooms::RoomTracker};
@@ -243,6 +246,8 @@ fn is_from(message: &Stanza, room: &Jid) -> bool {
 #[derive(Debug, Default)]
 pub(super) struct Replay {
     load_state: LoadState,
+    /// The messages to load. Unused once they are loaded.
+    scope: RoomReplayScope,
     /// Buffered messages from rooms that the client has not joined yet.
     pending_messages: Vec<(LogId, Stanza)>,
     /// Fingerprints of the room history delivered before the buffer was loaded.
@@ -257,6 +262,8 @@ enum LoadState {
     #[default]
     NotStarted,
     Loading,
+    /// The session is hibernating or being transferred.
+    Suspended,
     Done,
 }
 
@@ -269,6 +276,88 @@ impl Replay {
             ..Self::default()
         }
     }
+
+    /// Suspends the replay. `next_id` returns a lower bound for the IDs that the session will buffer itself.
+    pub(super) fn hibernate(&mut self, next_id: impl FnOnce() -> LogId) {
+        let scope = match self.take_scope() {
+            RoomReplayScope::All => RoomReplayScope::Before(next_id()),
+            scope => scope,
+        };
+        *self = Self::suspended(scope, mem::take(&mut self.history));
+    }
+
+    /// Ends the replay and returns the messages that are still due.
+    fn take_scope(&mut self) -> RoomReplayScope {
+        if mem::replace(&mut self.load_state, LoadState::Done) != LoadState::Done {
+            return mem::take(&mut self.scope);
+        }
+        let mut ids: Vec<LogId> = self.pending_messages.iter().map(|(id, _)| *id).collect();
+        ids.sort_unstable();
+        self.pending_messages = Vec::new();
+        RoomReplayScope::Only(ids)
+    }
+
+    fn suspended(scope: RoomReplayScope, history: HashSet<u64>) -> Self {
+        if matches!(&scope, RoomReplayScope::Only(ids) if ids.is_empty()) {
+            return Self::finished();
+        }
+        Self {
+            load_state: LoadState::Suspended,
+            scope,
+            history,
+            ..Self::default()
+        }
+    }
+}
+
+/// Ends the replay on this node and returns its remainder for the session's new node.
+pub(crate) fn export_replay(session: &Session) -> RoomReplay {
+    let replay = &mut hibernation_state(session).lock().replay;
+    let scope = replay.take_scope();
+    let mut history: Vec<u64> = replay.history.drain().collect();
+    history.sort_unstable();
+    RoomReplay { scope, history }
+}
+
+/// Takes over a replay from the session's old node. It stays suspended while that node may forward room history.
+pub(crate) fn import_replay(session: &Session, replay: RoomReplay) {
+    hibernation_state(session).lock().replay = Replay::suspended(replay.scope, replay.history.into_iter().collect());
+}
+
+/// Continues a suspended replay.
+pub(crate) fn resume_replay(router: &Arc<Router>, session: &Arc<Session>) {
+    if session.inbox.is_closed() {
+        return;
+    }
+    {
+        let replay = &mut hibernation_state(session).lock().replay;
+        if replay.load_state != LoadState::Suspended {
+            return;
+        }
+        replay.load_state = LoadState::NotStarted;
+    }
+    spawn_load(router, session);
+}
+
+/// Loads the buffered messages in the background if the session is available and has push enabled.
+pub(super) fn spawn_load(router: &Arc<Router>, session: &Arc<Session>) {
+    if !may_have_push(session) || session.priority().is_none() {
+        return;
+    }
+    let task_router = router.clone();
+    let session = session.clone();
+    router.cluster_state().spawn(async move {
+        let is_loaded = session.account.profile(task_router.storage()).await.is_ok();
+        if is_loaded && session.has_push() {
+            let devices = Devices::from_router(&task_router);
+            devices.rooms.load_buffered(&task_router, &session).await;
+        }
+    });
+}
+
+/// A transfer can complete before the new node has loaded the account's push registrations.
+fn may_have_push(session: &Session) -> bool {
+    session.account.loaded_profile().is_none() || session.has_push()
 }
 
 /// Hashes a room message's sender, ID and body, consistently across nodes. Returns `None` if the message has no ID.
@@ -311,6 +400,12 @@ impl RoomTracker {
         waiting.sort_by_cached_key(|(id, message)| local_stanza_id(router, message).unwrap_or(*id));
         {
             let replay = &mut hibernation_state(session).lock().replay;
+            if replay.load_state != LoadState::Loading {
+                // The session hibernated or moved during the read.
+                return;
+            }
+            let scope = mem::take(&mut replay.scope);
+            waiting.retain(|(id, _)| scope.contains(*id));
             (replay.load_state, replay.pending_messages) = (LoadState::Done, waiting);
         }
         self.send_buffered(router, session);
@@ -366,18 +461,21 @@ impl RoomTracker {
 /// Deduplicates room history, returning `false` for a message that was already replayed from the database. Each message
 /// is suppressed only once, so a client that rejoins later gets the full history.
 pub(crate) fn admit_history(session: &Session, stanza: &Stanza) -> bool {
+    record_history(session, stanza).is_none_or(|hash| !hibernation_state(session).lock().replay.replayed.remove(&hash))
+}
+
+/// If `stanza` is room history, keeps a later load from repeating it, and returns its fingerprint.
+pub(crate) fn record_history(session: &Session, stanza: &Stanza) -> Option<u64> {
     if stanza.kind != Kind::Message(MessageType::Groupchat) || !stanza.has("delay", ns::DELAY) {
-        return true;
+        return None;
     }
-    let Some(hash) = fingerprint(stanza) else {
-        return true;
-    };
-    let has_push = session.has_push();
+    let hash = fingerprint(stanza)?;
+    let is_replay_possible = may_have_push(session);
     let replay = &mut hibernation_state(session).lock().replay;
-    if has_push && replay.load_state != LoadState::Done && replay.history.len() < MAX_FINGERPRINTS {
+    if is_replay_possible && replay.load_state != LoadState::Done && replay.history.len() < MAX_FINGERPRINTS {
         replay.history.insert(hash);
     }
-    !replay.replayed.remove(&hash)
+    Some(hash)
 }
 
 /// Records that a stored room message is being replayed, so that its copy in the room's history is suppressed. Other

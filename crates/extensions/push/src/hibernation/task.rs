@@ -22,7 +22,7 @@ use super::{
     Disconnection, EndReason,
     backlog::Backlog,
     hibernation_state, is_in_room,
-    room_buffer::{DISCO_ID, Replay, RoomBuffer, fingerprint},
+    room_buffer::{DISCO_ID, Replay, RoomBuffer, fingerprint, resume_replay},
     rooms::PING_ID,
 };
 use crate::{Devices, Hibernator};
@@ -107,7 +107,7 @@ impl HibernationTask {
     ) -> Self {
         let mut state = hibernation_state(session).lock();
         state.rooms.start_monitoring(complete_until);
-        state.replay = Replay::finished();
+        state.replay.hibernate(|| router.storage().log().next_id());
         let max_duration =
             Duration::from_secs(state.stream.as_ref().map_or(0, |stream| stream.hibernation_secs).into());
         drop(state);
@@ -230,6 +230,7 @@ impl HibernationTask {
     /// Runs the session as unresumable until it ends or leaves this node. `unacked` holds the stanzas that the stream
     /// had retained for its client.
     pub(super) async fn run(mut self, mut unacked: VecDeque<Delivery>) {
+        hibernation_state(&self.session).lock().replay = Replay::finished();
         self.finalize_handled_count();
         // A handover writes its own record, which a late write from here could overwrite.
         let is_leaving = hibernation_state(&self.session).lock().handover_request.is_some();
@@ -473,7 +474,9 @@ impl HibernatedSession for HibernationTask {
         self.set_disconnection(None);
         hibernation_state(&self.session).lock().handover_request = None;
         let backlog = self.take_backlog();
-        self.session.inbox.end_hibernation(backlog)
+        let backlog = self.session.inbox.end_hibernation(backlog);
+        resume_replay(&self.router, &self.session);
+        backlog
     }
 
     fn into_backlog(mut self: Box<Self>) -> VecDeque<Delivery> {

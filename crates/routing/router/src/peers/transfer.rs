@@ -131,6 +131,7 @@ pub struct TransferredSession {
     pub state: Vec<u8>,
     /// The rooms that the session has joined.
     pub(crate) rooms: Vec<JoinedRoom>,
+    pub(crate) room_replay: crate::RoomReplay,
 }
 
 /// The session state that is not published to the cluster, and so is known only to the owning node.

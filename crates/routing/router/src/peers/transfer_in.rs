@@ -143,6 +143,7 @@ impl SessionTransfers {
             position,
             state,
             rooms,
+            room_replay,
         } = transferred;
         // The old node has already checked this, but never accept a session that belongs to another account.
         if (entry.jid.bare_str(), entry.account) != (account.jid.as_str(), account.id.get()) {
@@ -178,7 +179,7 @@ impl SessionTransfers {
         );
         session.restore(&entry, snapshot);
         session.viewers.import(viewers);
-        self.device_hooks.moved_here(&session, rooms);
+        self.device_hooks.moved_here(&session, rooms, room_replay);
 
         // The session limit does not apply, because the session already existed.
         if self.directory.insert(&session, usize::MAX).is_err() {
@@ -307,11 +308,12 @@ impl SessionTransfers {
                 );
             }
         }
-        if let InboxEntry::Stanza(delivery) = &entry
-            && is_from_room(&delivery.stanza)
-        {
-            self.device_hooks
-                .presence_transferred(router, &session, &delivery.stanza);
+        if let InboxEntry::Stanza(delivery) = &entry {
+            self.device_hooks.stanza_transferred(&session, &delivery.stanza);
+            if is_from_room(&delivery.stanza) {
+                self.device_hooks
+                    .presence_transferred(router, &session, &delivery.stanza);
+            }
         }
         if let Err(rejected) = session.inbox.push_transferred(entry, is_held) {
             router.reroute_queued(&session, [rejected], 1).await;

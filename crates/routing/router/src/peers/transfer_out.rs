@@ -222,6 +222,7 @@ impl SessionTransfers {
             position: router.sequencer.export_position(&session),
             state,
             rooms: session.joined_rooms(),
+            room_replay: self.device_hooks.export_room_replay(&session),
         };
         if base::rpc::to_vec(&transferred).len() > RESPONSE_MAX_BYTES {
             router.end(&session, undelivered).await;
