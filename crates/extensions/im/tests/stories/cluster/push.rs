@@ -4,6 +4,7 @@
 #![allow(clippy::unwrap_used, reason = "tests should panic on failure")]
 
 use protocol::IqType;
+use storage::HibernationChange;
 use testkit::{
     fake_remote_servers::FakeRemoteServers,
     test_cluster::ClusterHarness,
@@ -190,5 +191,49 @@ async fn remote_room_wakes_phone_despite_concurrent_logout_or_transfer() {
         let sent = story.sent.iter().flat_map(FakeRemoteServers::take);
         let wakes = sent.filter(|stanza| stanza.to == Some(jid("push.example"))).count();
         assert_eq!(wakes, 1, "phone online: {is_phone_online}, moved: {is_moved}");
+    }
+}
+
+#[tokio::test]
+async fn buffered_room_message_is_replayed_once_wherever_login_is_interrupted_by_move() {
+    const ROOM: &str = "team@muc.example";
+    let message = format!("<message type='groupchat' id='buffered' from='{ROOM}/romeo'><body>hi</body></message>");
+    let confirmation = format!(
+        "<presence from='{ROOM}/juliet' to='{PHONE}'>\
+         <x xmlns='http://jabber.org/protocol/muc#user'><status code='110'/></x></presence>"
+    );
+    let steps = ["presence", "join", "confirmation", "end"];
+    for move_before in steps {
+        let (story, previous) = Story::open().await;
+        let cluster = &story.cluster;
+        let account = previous.session.account.id;
+        previous.leaves().await;
+        cluster.settle().await;
+        let storage = cluster.harness(2).router.storage();
+        let id = storage.log().next_id();
+        let change = HibernationChange::Buffer(account, "phone".to_owned(), id, message.clone().into_bytes());
+        storage.hibernation().apply("", &[change]).await.unwrap();
+
+        let mut node = 2;
+        let mut phone = cluster.harness(node).client(PHONE).await;
+        phone.sends(ENABLE).await;
+        cluster.settle().await;
+        for step in steps {
+            if step == move_before {
+                node = 3;
+                phone = cluster.resume(&phone, 2, node).await;
+            }
+            match step {
+                "presence" => phone.sends("<presence/>").await,
+                "join" => phone.sends(&join(&format!("{ROOM}/juliet"))).await,
+                "confirmation" => cluster.harness(node).inject(&confirmation).await,
+                _ => {}
+            }
+            cluster.settle().await;
+        }
+
+        let received = std::iter::from_fn(|| phone.next_stanza());
+        let copies = received.filter(|stanza| stanza.id.as_deref() == Some("buffered"));
+        assert_eq!(copies.count(), 1, "moved before {move_before}");
     }
 }
