@@ -1,4 +1,4 @@
-//! Notifies local sessions that the room has dropped from this node's record without telling them.
+//! Notifies local sessions that the room has dropped from this node's record, or kept out of it, without telling them.
 //!
 //! The room does this to a *rival* (see `room::rivals`), and normally notifies it once the resource conflict is resolved.
 //! That notice can be lost along with the owner, so the relay sends status 333 itself after a timeout.
@@ -9,7 +9,13 @@ use protocol::{Jid, Kind, PresenceType, Stanza};
 use router::Context;
 use tokio::time::Instant;
 
-use crate::{merge, notification::status, record::Record, wire::Update};
+use crate::{
+    merge,
+    notification::status,
+    record::Record,
+    session_id::{SessionId, are_distinct},
+    wire::Update,
+};
 
 /// Time for the room to restore or notify a dropped session.
 const NOTICE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -27,19 +33,18 @@ impl DroppedSessions {
     /// Tracks the sessions that `update` drops, restores or notifies. Call this before applying it to `record`.
     pub(crate) fn observe(&mut self, cx: &Context, room: &Jid, record: &Record, update: &Update) {
         if update.resets_record {
-            let deadline = Instant::now() + NOTICE_TIMEOUT;
             for session in record.sessions.values() {
-                if let Ok(occupant) = room.with_resource(&session.nick)
-                    && has_joined(cx, &session.jid, &occupant)
-                {
-                    self.0
-                        .insert(session.jid.clone(), DroppedSession { occupant, deadline });
-                }
+                self.track(cx, room, &session.jid, session.id, &session.nick);
             }
+        }
+        for session in &update.displaced {
+            self.track(cx, room, &session.jid, session.id, &session.nick);
         }
 
         for session in &update.delta.sessions {
-            self.forget(&session.jid);
+            if self.0.contains_key(&session.jid) && !are_distinct(session.id, SessionId::local(cx, &session.jid)) {
+                self.forget(&session.jid);
+            }
         }
         self.0.retain(|session, dropped| {
             !update.deliveries.iter().any(|delivery| {
@@ -48,6 +53,17 @@ impl DroppedSessions {
                     && delivery.to.contains(session)
             })
         });
+    }
+
+    /// Starts the timeout if the session is on this node and believes that it is in the room.
+    fn track(&mut self, cx: &Context, room: &Jid, session: &Jid, id: Option<SessionId>, nick: &str) {
+        if let Ok(occupant) = room.with_resource(nick)
+            && has_joined(cx, session, &occupant)
+            && !are_distinct(id, SessionId::local(cx, session))
+        {
+            let deadline = Instant::now() + NOTICE_TIMEOUT;
+            self.0.insert(session.clone(), DroppedSession { occupant, deadline });
+        }
     }
 
     /// Returns the nickname that the sender of `stanza` had, if it is a dropped session.

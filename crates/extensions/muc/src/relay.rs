@@ -145,6 +145,7 @@ impl Relay {
                 Box::pin(self.remove_abandoned()).await;
             }
             for removal in self.dropped_sessions.take_overdue(&self.cx) {
+                self.unanswered_joins.on_removal(&removal);
                 Box::pin(self.cx.send(removal)).await;
             }
             for (session, error) in self.unanswered_joins.take_overdue(&self.cx, &self.room) {

@@ -46,6 +46,13 @@ impl UnansweredJoins {
         }
     }
 
+    /// Cancels the timeout for the recipient of `removal`, which prompts it to join again.
+    pub(crate) fn on_removal(&mut self, removal: &Stanza) {
+        if let Some(session) = &removal.to {
+            self.0.remove(session);
+        }
+    }
+
     pub(crate) fn next_deadline(&self) -> Option<Instant> {
         self.0.values().min().copied()
     }

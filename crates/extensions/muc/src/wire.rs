@@ -144,8 +144,18 @@ pub(crate) struct Update {
     /// Sessions that must not receive the groupchat messages among the deliveries, because they missed earlier ones.
     #[serde(with = "jids")]
     pub(crate) detached: Vec<Jid>,
+    pub(crate) displaced: Vec<DisplacedSession>,
     /// Cumulative ack: all of the node's requests up to this number have been handled.
     pub(crate) acked_up_to: Option<i64>,
+}
+
+/// A session on the relay's node whose place in the room is held by another session with the same full JID.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct DisplacedSession {
+    #[serde(with = "jid")]
+    pub(crate) jid: Jid,
+    pub(crate) id: Option<SessionId>,
+    pub(crate) nick: String,
 }
 
 /// A stanza and its recipients on one node. It crosses the link only once, however many recipients there are.
@@ -335,6 +345,11 @@ mod tests {
                 initiator: Some("hag66@shakespeare.lit/pda".parse().unwrap()),
             }],
             detached: vec![room.clone()],
+            displaced: vec![DisplacedSession {
+                jid: room.clone(),
+                id: Some(SessionId(12)),
+                nick: "hag".into(),
+            }],
             acked_up_to: Some(9),
         };
         let moved = SessionMove {

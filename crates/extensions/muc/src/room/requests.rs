@@ -140,12 +140,10 @@ impl Room {
 
         if is_join(stanza) {
             self.check_for_joining_rival(sender, node);
-            if !self.is_held_by_other(sender, request.session_id) {
-                self.durable_occupants.mark_adopted(sender);
-                match recorded_node {
-                    Some(_) => self.identify_session(sender, request.session_id),
-                    None => self.order_after_previous_visit(sender, node),
-                }
+            self.durable_occupants.mark_adopted(sender);
+            match recorded_node {
+                Some(_) => self.identify_session(sender, request.session_id),
+                None => self.order_after_previous_visit(sender, node),
             }
             self.forget_rejoining_rival(sender, node);
         }
