@@ -338,6 +338,24 @@ async fn leave_lost_with_previous_node_still_removes_the_occupant() {
     assert_eq!(received.matches("code='333'").count(), 1, "{received}");
 }
 
+#[tokio::test]
+async fn displaced_survivor_is_told_to_rejoin_after_owner_fails() {
+    let Coven { cluster, mut carol, .. } = Coven::open().await;
+    // The arrival of another session with a later bind time, which the directory does not list.
+    let from = full_jid("carol");
+    let xml =
+        format!("<presence type='probe' from='{from}' to='{ROOM}'><bound xmlns='urn:hearth:room' at='1'/></presence>");
+    let cx = cluster.harness(1).router.context();
+    cx.send(Stanza::parse(xml.as_bytes()).expect("valid stanza")).await;
+    cluster.settle().await;
+    cluster.kill(1).await;
+    cluster.settle().await;
+
+    let received = received_after_timeouts(&cluster, &mut carol).await;
+    assert_eq!(received.matches("code='110'").count(), 1, "{received}");
+    assert!(received.contains("code='333'"), "{received}");
+}
+
 /// Lets the relays' timeouts expire, and returns everything that the client has received.
 async fn received_after_timeouts(cluster: &ClusterHarness, client: &mut Client) -> String {
     time::pause();
