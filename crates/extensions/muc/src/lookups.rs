@@ -16,6 +16,7 @@ use crate::{
     service::Shared,
     state::RoomState,
     trust_level::{TrustLevel, is_limited_by_domain},
+    wire::ArchiveGrant,
 };
 
 /// Serves archive (MAM) queries for rooms (XEP-0313).
@@ -209,18 +210,16 @@ async fn load_vcard(cx: &Context, room_id: Option<RoomId>) -> Result<Option<Elem
     Ok(xml.and_then(|xml| tree::parse(&xml, ns::CLIENT).ok()))
 }
 
-/// Checks that the sender may read the archive, and returns a future that sends the query results.
-pub(crate) fn query_archive(
-    cx: &Context,
+/// Checks that the sender of `query` may read the archive.
+pub(crate) fn authorize_query(
     shared: &Shared,
     state: &RoomState,
     room_id: RoomId,
     query: &Stanza,
-) -> Result<BoxFuture<()>, StanzaError> {
-    if !state.config.is_archived {
+) -> Result<ArchiveGrant, StanzaError> {
+    if !state.config.is_archived || shared.archive.get().is_none() {
         return Err(Condition::ServiceUnavailable.into());
     }
-    let archive = shared.archive.get().ok_or(Condition::ServiceUnavailable)?;
     let sender = query.from.as_ref().ok_or(Condition::BadRequest)?;
     let privileges = state.privileges(sender);
     let is_locked_out = state.is_locked && !privileges.may(Permission::Configure, &state.config);
@@ -231,13 +230,33 @@ pub(crate) fn query_archive(
         ));
     }
 
-    let room = ArchivedRoom {
-        jid: state.jid.clone(),
-        id: room_id,
+    Ok(ArchiveGrant {
+        room: room_id.get(),
         shows_real_jids: privileges.may(Permission::SeeRealJids, &state.config),
+    })
+}
+
+/// Returns a future that sends the results of an authorized query.
+pub(crate) fn query_archive(
+    cx: &Context,
+    shared: &Shared,
+    room: &Jid,
+    grant: ArchiveGrant,
+    query: &Stanza,
+) -> BoxFuture<()> {
+    let room = ArchivedRoom {
+        jid: room.clone(),
+        id: RoomId::new(grant.room),
+        shows_real_jids: grant.shows_real_jids,
     };
     let cx = cx.clone();
-    let archive = Arc::clone(archive);
+    let archive = shared.archive.get().cloned();
     let query = query.clone();
-    Ok(Box::pin(async move { archive.handle_query(&cx, room, query).await }))
+    Box::pin(async move {
+        if let Some(archive) = archive {
+            archive.handle_query(&cx, room, query).await;
+        } else if let Some(error) = query.bounce(&StanzaError::from(Condition::ServiceUnavailable)) {
+            cx.send(error).await;
+        }
+    })
 }

@@ -26,6 +26,7 @@ use crate::{
     dropped_sessions::{DroppedSessions, has_joined},
     durable_occupancy::{ADOPTION_TIMEOUT, is_remote},
     ended_sessions::{DepartureGuard, EndedSessions, ended_sender, has_moved_away, is_room_traffic},
+    lookups::query_archive,
     message_log::RequestId,
     ownership::RoomClaimOutcome,
     queues::Reservation,
@@ -610,6 +611,12 @@ impl Relay {
         {
             self.unanswered_joins
                 .on_ack(&self.cx, &acked.request.stanza, &self.record, &update.deliveries);
+            if let Some(grant) = update.archive_grant
+                && update.acked_up_to == Some(acked.request.request_id.number)
+            {
+                let query = query_archive(&self.cx, &self.shared, &self.room, grant, &acked.request.stanza);
+                self.cx.spawn(query);
+            }
             if let Some(ack_guard) = acked.ack_guard {
                 ack_guard.settle();
             }

@@ -86,7 +86,8 @@ async fn try_handle(
     match (&parsed, room_id) {
         (Request::Iq(IqRequest::QueryArchive), Some(room_id)) => {
             // Await the query inline. This blocks the client's next stanza and so bounds its concurrent queries.
-            let query = lookups::query_archive(cx, shared, &state, room_id, stanza)?;
+            let grant = lookups::authorize_query(shared, &state, room_id, stanza)?;
+            let query = lookups::query_archive(cx, shared, &state.jid, grant, stanza);
             drop((state, permit));
             query.await;
             return Ok(Some(Vec::new()));

@@ -147,6 +147,16 @@ pub(crate) struct Update {
     pub(crate) displaced: Vec<DisplacedSession>,
     /// Cumulative ack: all of the node's requests up to this number have been handled.
     pub(crate) acked_up_to: Option<i64>,
+    /// Set if the request numbered `acked_up_to` is an archive query, which the relay must now run.
+    pub(crate) archive_grant: Option<ArchiveGrant>,
+}
+
+/// The room's authorization of one archive query.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+pub(crate) struct ArchiveGrant {
+    /// The room's database ID.
+    pub(crate) room: i64,
+    pub(crate) shows_real_jids: bool,
 }
 
 /// A session on the relay's node whose place in the room is held by another session with the same full JID.
@@ -351,6 +361,10 @@ mod tests {
                 nick: "hag".into(),
             }],
             acked_up_to: Some(9),
+            archive_grant: Some(ArchiveGrant {
+                room: 3,
+                shows_real_jids: true,
+            }),
         };
         let moved = SessionMove {
             id: LogId::from_raw(10),

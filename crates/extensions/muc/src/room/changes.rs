@@ -21,7 +21,7 @@ use crate::{
     room_request::{Output, RequestInputs, RoomRequest},
     slow_readers,
     state::RoomState,
-    wire::{Payload, Update},
+    wire::{ArchiveGrant, Payload, Update},
 };
 
 impl Room {
@@ -226,6 +226,17 @@ impl Room {
             ..Update::default()
         };
         self.last_request_numbers.insert(node, acked_up_to);
+        self.send_updates(node, vec![update]);
+    }
+
+    /// Acks an archive query and has its relay run it, so that this node's failure cannot leave it acked but unanswered.
+    pub(super) fn grant_query(&mut self, node: u64, request_number: i64, grant: ArchiveGrant) {
+        let update = Update {
+            acked_up_to: Some(request_number),
+            archive_grant: Some(grant),
+            ..Update::default()
+        };
+        self.last_request_numbers.insert(node, request_number);
         self.send_updates(node, vec![update]);
     }
 

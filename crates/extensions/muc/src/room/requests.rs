@@ -227,9 +227,8 @@ impl Room {
                 return Ok(());
             }
             (Request::Iq(IqRequest::QueryArchive), Some(room_id)) => {
-                let query = lookups::query_archive(&self.cx, &self.shared, &self.state, room_id, stanza)?;
-                self.cx.spawn(query);
-                self.send_ack(node, request_id.number);
+                let grant = lookups::authorize_query(&self.shared, &self.state, room_id, stanza)?;
+                self.grant_query(node, request_id.number, grant);
                 return Ok(());
             }
             (Request::Presence(PresenceRequest::Join(_)), None) => {
