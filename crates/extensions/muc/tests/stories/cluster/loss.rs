@@ -244,3 +244,30 @@ async fn concurrent_creation_on_two_nodes_creates_one_room() {
     let rejected = responses.iter().filter(|response| response.contains("<item-not-found"));
     assert_eq!(rejected.count(), 1, "{responses:?}");
 }
+
+#[tokio::test]
+async fn archive_query_is_run_by_the_node_that_receives_the_ack() {
+    let Coven {
+        cluster,
+        mut bob,
+        mut carol,
+        ..
+    } = Coven::open().await;
+    cluster.cut(1, 2);
+    bob.sends(&format!(
+        "<iq type='set' id='q' to='{ROOM}'><query xmlns='urn:xmpp:mam:2'/></iq>"
+    ))
+    .await;
+    cluster.settle().await;
+    // Had the owner run the query, its result would not include this message.
+    carol.sends(&message("hi")).await;
+    cluster.settle().await;
+    cluster.heal(1, 2);
+    cluster.settle().await;
+
+    let received: String = std::iter::from_fn(|| bob.next_stanza())
+        .map(|stanza| stanza.to_xml())
+        .collect();
+    assert_eq!(received.matches("<result ").count(), 1, "{received}");
+    assert_eq!(received.matches("<fin ").count(), 1, "{received}");
+}
