@@ -4,7 +4,10 @@
 //! each archive. From then on it relies on server pushes and never polls, so the checker can detect anything the server
 //! fails to send.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use anyhow::Result;
 use fastrand::Rng;
@@ -45,6 +48,8 @@ pub(crate) struct App {
     /// Messages waiting for a session or a room join.
     outbox: Vec<OutgoingMessage>,
     cursors: BTreeMap<Entity, Cursor>,
+    /// The `queryid` of each MAM query that the current session has sent.
+    query_ids: BTreeSet<String>,
     tasks: BTreeMap<Task, Attempt>,
     requests: BTreeMap<String, oneshot::Sender<Element>>,
 }
@@ -88,6 +93,7 @@ impl App {
             session: Session::default(),
             outbox: Vec::new(),
             cursors: BTreeMap::new(),
+            query_ids: BTreeSet::new(),
             tasks: BTreeMap::new(),
             requests: BTreeMap::new(),
         }
@@ -106,6 +112,7 @@ impl App {
         self.is_connected = true;
         self.needs_new_session = false;
         self.cache = Cache::default();
+        self.query_ids.clear();
         for cursor in self.cursors.values_mut() {
             cursor.is_caught_up = false;
         }
@@ -255,9 +262,8 @@ impl App {
                 Task::Join(room) => xml::join(room, self.device),
                 Task::CatchUp(archive) => {
                     let after = self.cursor(archive).latest_id().map(str::to_owned);
-                    self.recorder
-                        .record(Event::CatchingUp(self.device, archive, after.clone()));
-                    xml::query_archive(archive, &id, after.as_deref())
+                    self.recorder.record(Event::CatchingUp(self.device, archive, after));
+                    self.begin_query(archive, &id)
                 }
                 Task::Keepalive => xml::iq_get(Element::new("ping", ns::PING)).attr("to", DOMAIN),
             };
@@ -336,7 +342,8 @@ impl App {
             return;
         };
 
-        if message.find("result", ns::MAM).and_then(|result| result.get("queryid")) == Some(Self::AUDIT_QUERY_ID) {
+        let query_id = message.find("result", ns::MAM).and_then(|result| result.get("queryid"));
+        if query_id == Some(Self::AUDIT_QUERY_ID) {
             self.recorder.record(Event::Archived {
                 archive: delivery.archive,
                 stanza_id: delivery.stanza_id.unwrap_or_default(),
@@ -344,7 +351,11 @@ impl App {
             });
             return;
         }
-        if let Some(stanza_id) = &delivery.stanza_id {
+
+        // XEP-0313, "Sender Impersonation": disregard unsolicited results. They may be the tail of a page that the
+        // previous session requested. The checker still sees them, in case they are leaks.
+        let is_unsolicited = query_id.is_some_and(|id| !self.query_ids.contains(id));
+        if !is_unsolicited && let Some(stanza_id) = &delivery.stanza_id {
             self.cursor(delivery.archive).advance(stanza_id, delivery.path);
         }
         self.recorder.record(Event::Received(delivery));
@@ -409,8 +420,14 @@ impl App {
     /// Sends an archive query that the server should reject.
     fn probe_archive(&mut self, archive: Entity) {
         let id = self.next_id();
-        let query = xml::query_archive(archive, &id, self.cursor(archive).latest_id());
+        let query = self.begin_query(archive, &id);
         self.send(&query.attr("id", id));
+    }
+
+    /// Builds a query for the page after the cursor, and remembers its ID.
+    fn begin_query(&mut self, archive: Entity, id: &str) -> Element {
+        self.query_ids.insert(id.to_owned());
+        xml::query_archive(archive, id, self.cursor(archive).latest_id())
     }
 
     fn on_request(&mut self, request: &Element) {
