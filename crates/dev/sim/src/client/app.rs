@@ -489,3 +489,37 @@ impl App {
         std::iter::repeat_with(|| self.rng.alphanumeric()).take(10).collect()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const BOARD: Entity = Entity::Room(Room::Board);
+
+    #[test]
+    fn result_of_previous_sessions_query_does_not_move_the_cursor() {
+        let device = Device {
+            user: User::Bob,
+            resource: Resource::Phone,
+        };
+        let mut app = App::new(device, Churn::NORMAL, Recorder::start(), Rng::with_seed(0));
+        app.begin_query(BOARD, "query");
+        app.on_message(&archive_result("query", "first"));
+        assert_eq!(app.cursor(BOARD).latest_id(), Some("first"));
+
+        app.start_session("successor".to_owned());
+        app.on_message(&archive_result("query", "third"));
+        assert_eq!(app.cursor(BOARD).latest_id(), Some("first"));
+    }
+
+    fn archive_result(query_id: &str, stanza_id: &str) -> Element {
+        let message = Element::new("message", ns::CLIENT).child(Element::new("body", ns::CLIENT).text("hello"));
+        let result = Element::new("result", ns::MAM)
+            .attr("queryid", query_id)
+            .attr("id", stanza_id)
+            .child(Element::new("forwarded", ns::FORWARD).child(message));
+        Element::new("message", ns::CLIENT)
+            .attr("from", BOARD.jid())
+            .child(result)
+    }
+}
