@@ -236,7 +236,11 @@ impl<'a> Index<'a> {
 
     /// Returns whether the message may have been committed while the standby lagged, and then lost in a failover.
     pub(super) fn may_be_lost(&self, message: &Message<'_>) -> bool {
-        let in_flight = message.sent_at..message.acknowledged_at.unwrap_or(Duration::MAX);
+        self.may_lose_commit(message.sent_at..message.acknowledged_at.unwrap_or(Duration::MAX))
+    }
+
+    /// Returns whether a failover may have lost a commit made during `in_flight`.
+    fn may_lose_commit(&self, in_flight: Range<Duration>) -> bool {
         let intervals = |kind| {
             self.faults
                 .iter()
@@ -340,12 +344,23 @@ impl<'a> Index<'a> {
 
     /// Returns whether the archive's owner blocked the sender later in the round, which discards undelivered messages.
     pub(super) fn may_discard(&self, message: &Message<'_>, archive: Entity) -> bool {
+        self.may_block_sender(message, archive, self.round(message.sent_at).end)
+    }
+
+    /// Returns whether a failover may have lost the message's delivery mark, and the recipient then blocked the sender.
+    /// Such a message is back in the offline queue, where it can outlast its round.
+    pub(super) fn may_discard_after_failover(&self, message: &Message<'_>, archive: Entity) -> bool {
+        self.may_lose_commit(message.sent_at..self.round(message.sent_at).end)
+            && self.may_block_sender(message, archive, Duration::MAX)
+    }
+
+    fn may_block_sender(&self, message: &Message<'_>, archive: Entity, until: Duration) -> bool {
         let Entity::User(by) = archive else { return false };
         let block = Revocation::Block {
             user: message.from.user,
             by,
         };
-        self.possible_revocations(message.sent_at..self.round(message.sent_at).end)
+        self.possible_revocations(message.sent_at..until)
             .any(|revocation| revocation == block)
     }
 

@@ -247,8 +247,9 @@ impl Checker<'_> {
                 );
             }
             for archive in message.archives() {
-                let may_be_gone =
-                    index.is_recreated(archive, message.sent_at..Duration::MAX) || index.may_discard(message, archive);
+                let may_be_gone = index.is_recreated(archive, message.sent_at..Duration::MAX)
+                    || index.may_discard(message, archive)
+                    || index.may_discard_after_failover(message, archive);
                 if index.entries(archive, id).is_empty() && !may_be_gone {
                     let anomaly = match archive {
                         Entity::User(_) => Anomaly::LostMessage,
