@@ -507,6 +507,30 @@ fn block_may_discard_only_messages_from_its_own_round() {
 }
 
 #[test]
+fn later_block_may_discard_message_whose_delivery_mark_was_lost() {
+    let block = Revocation::Block { user: Alice, by: Bob };
+    let script = Script::one_message(TO_BOB)
+        .fault(Fault::ReplicationLag, 12, 16)
+        .fault(Fault::DatabaseFailover, 14, 16)
+        .at(20, Event::Checkpoint)
+        .revocation(block, 30, 40)
+        .without(&archived("a", TO_BOB, "a"))
+        .expect(&[]);
+    for required in [
+        Event::Injected(Fault::ReplicationLag),
+        Event::Injected(Fault::DatabaseFailover),
+        Event::Revoking(block),
+        archived("a", Entity::User(Alice), "a"),
+    ] {
+        script.clone().without(&required).expect(&[LostMessage]);
+    }
+    script.clone().at(11, Event::Checkpoint).expect(&[LostMessage]);
+    script
+        .without(&Event::Received(delivery("a", phone(Bob), TO_BOB)))
+        .expect(&[MissedMessage]);
+}
+
+#[test]
 fn standalone_nodes_need_not_deliver_but_must_archive() {
     Script::one_message(TO_BOB)
         .fault(Fault::ClusteringDisabled, 5, 15)
