@@ -10,8 +10,8 @@ use protocol::{Jid, Stanza, StanzaError, sasl::anonymous::is_guest_name};
 use storage::{LogDirection, LogId, Storage, StorageError, StoredMessage};
 
 use crate::{
-    Account, DomainTaken, Features, Hosts, LockError, LogCursor, Registration, RequestError, ResponsePermit, Router,
-    Service, Session, SessionEntry, SharedGroupIndex, Tracer, TrustPolicy, UndeliveredMessage, WorkGuard,
+    Account, Delivery, DomainTaken, Features, Hosts, LockError, LogCursor, Registration, RequestError, ResponsePermit,
+    Router, Service, Session, SessionEntry, SharedGroupIndex, Tracer, TrustPolicy, UndeliveredMessage, WorkGuard,
     database_stanza_error, session_directory::Sessions,
 };
 
@@ -464,6 +464,18 @@ impl Context {
     /// Sends a stanza to one session, preserving its order relative to other stanzas for that session.
     pub fn send_to_session(&self, session: &Session, stanza: Stanza) {
         self.router.forwarder.send_to_session(session, stanza);
+    }
+
+    /// Routes a message that carries a query result. Returns `false`, instead of bouncing it, if this node could not pass
+    /// it on.
+    pub async fn try_send_result(&self, result: Stanza) -> bool {
+        self.router.route_result(result, self.initiator.clone()).await
+    }
+
+    /// Like [`Self::send_to_session`], but returns whether the stanza was queued or forwarded.
+    #[must_use]
+    pub fn try_send_to_session(&self, session: &Session, stanza: Stanza) -> bool {
+        self.router.forwarder.try_deliver(session, Delivery::new(stanza))
     }
 
     /// Sends an IQ request from a local JID and waits for the response. See [`Router::request`].

@@ -120,6 +120,25 @@ impl Router {
         })
     }
 
+    /// See [`crate::Context::try_send_result`].
+    pub(crate) fn route_result(self: &Arc<Self>, result: Stanza, initiator: Option<Jid>) -> BoxFuture<'_, bool> {
+        Box::pin(async move {
+            let mut flow = RoutingState::new(result, None);
+            flow.initiator = initiator;
+            self.tracer.begin_trace(&mut flow);
+            let is_sent = match catch_panic(self.dispatch(&mut flow)).await {
+                // Delivery to a local account can drop a message without an error.
+                Ok(()) => flow.recipient.is_none() || flow.has_reached_session,
+                Err(error) => {
+                    self.tracer.trace_rejection(&flow.stanza, &error);
+                    false
+                }
+            };
+            self.finish(flow, Ok(())).await;
+            is_sent
+        })
+    }
+
     /// Like [`Self::route`], but for a stanza that has already been forwarded `hops` times without reaching its
     /// recipient.
     pub(crate) async fn route_with_hops(self: &Arc<Self>, stanza: Stanza, hops: u8) {

@@ -61,6 +61,8 @@ pub struct RoutingState<'a> {
     /// Notified of the sessions that receive the message. A stage at
     /// [`PipelinePoint::Deliver`](crate::PipelinePoint::Deliver) may set it.
     pub observer: Option<Box<dyn DeliveryObserver>>,
+    /// Whether the message was queued for a local session, or sent to a session's node.
+    pub(crate) has_reached_session: bool,
     /// Handle for recording the stanza's path through the server (see `trace`), or `None` if not computed yet.
     pub(crate) trace: Option<crate::Trace>,
     /// Stanzas to send after this one.
@@ -99,6 +101,7 @@ impl<'a> RoutingState<'a> {
             fingerprint: None,
             turn: None,
             observer: None,
+            has_reached_session: false,
             follow_ups: Vec::new(),
             locks: Vec::new(),
         }
@@ -191,8 +194,9 @@ impl<'a> RoutingState<'a> {
         }
     }
 
-    /// Notifies the observer that the session with this full JID receives the message.
+    /// Records that the session with this full JID receives the message, and notifies the observer.
     pub(crate) fn record_reached(&mut self, session: &Jid) {
+        self.has_reached_session = true;
         if let Some(observer) = &mut self.observer {
             observer.reached(session);
         }

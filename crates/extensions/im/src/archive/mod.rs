@@ -228,9 +228,21 @@ async fn query(settings: &ArchiveSettings, request: &Request, account: &Account)
 
     for result in page.results {
         let result = result.from(account.jid.clone()).to(session.jid.clone());
-        request.cx.send_to_session(session, result);
+        if !request.cx.try_send_to_session(session, result) {
+            return Err(incomplete_page_error());
+        }
     }
     Ok(Some(page.fin))
+}
+
+/// Returns the error that ends a page at its first undeliverable result. Sending later results or `<fin/>` would make
+/// the client page past the missing message.
+fn incomplete_page_error() -> StanzaError {
+    StanzaError::with_text(
+        Condition::ResourceConstraint,
+        "not all results could be delivered; try again later",
+    )
+    .with_type(ErrorType::Wait)
 }
 
 /// Returns the error for a client that sends queries faster than it reads the results.

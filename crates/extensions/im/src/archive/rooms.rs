@@ -17,7 +17,7 @@ use router::{Context, InboxPermit, Session, async_trait};
 use storage::{RoomId, StoredMessage};
 use tokio::time::timeout;
 
-use super::{Quotas, archive_reader, max_page_size, slow_client_error};
+use super::{Quotas, archive_reader, incomplete_page_error, max_page_size, slow_client_error};
 use crate::LiveSettings;
 
 /// Maximum page size for a client on another node or a remote server, whose inbox capacity is unknown.
@@ -164,7 +164,10 @@ async fn run_query(
             check_jid_filter(room, &payload)?;
             let page = archive.query(cx, client, &payload).await?;
             for result in page.results {
-                cx.send(result.from(room.jid.clone()).to(client.clone())).await;
+                let result = result.from(room.jid.clone()).to(client.clone());
+                if !cx.try_send_result(result).await {
+                    return Err(incomplete_page_error());
+                }
             }
             Ok(page.fin)
         }

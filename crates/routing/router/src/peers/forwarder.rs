@@ -103,8 +103,13 @@ impl Forwarder {
 
     /// Like [`Self::send_to_session`], but takes a prepared delivery.
     pub(crate) fn deliver_to_session(&self, session: &Session, delivery: Delivery) {
+        self.try_deliver(session, delivery);
+    }
+
+    /// Like [`Self::deliver_to_session`], but returns whether the stanza was queued or forwarded.
+    pub(crate) fn try_deliver(&self, session: &Session, delivery: Delivery) -> bool {
         let Err(rejected) = session.inbox.push(delivery) else {
-            return;
+            return true;
         };
         let flow = RoutingState::new(*rejected.into_delivery().stanza, None);
         let _guard = self.cluster_state.routing_guard(session.jid.bare_str());
@@ -114,6 +119,7 @@ impl Forwarder {
         if !is_sent {
             base::metrics::STANZAS_FOR_ENDED_SESSIONS.increment();
         }
+        is_sent
     }
 
     /// Gives a row back to the node that sent it because the target session is gone. That node then looks for another
