@@ -205,6 +205,43 @@ async fn remote_query_waits_for_s2s_queue_capacity() {
     );
 }
 
+/// A remote server whose queue rejects only the second stanza.
+#[derive(Default)]
+struct CongestedServer {
+    offered: tokio::sync::Mutex<Vec<Kind>>,
+}
+
+#[async_trait]
+impl Service for CongestedServer {
+    async fn receive(&self, _cx: &Context, flow: &mut RoutingState<'_>) -> Result<(), StanzaError> {
+        let mut offered = self.offered.lock().await;
+        offered.push(flow.stanza.kind);
+        if offered.len() == 2 {
+            return Err(Condition::ResourceConstraint.into());
+        }
+        Ok(())
+    }
+}
+
+#[tokio::test]
+async fn page_ends_with_error_at_first_undeliverable_result() {
+    let (server, mut crone, ..) = coven().await;
+    for text in ["one", "two", "three"] {
+        says(&mut crone, &format!("<body>{text}</body>")).await;
+    }
+    let router = &server.harness.router;
+    let remote = Arc::new(CongestedServer::default());
+    router.services().set_remote(Arc::clone(&remote) as _);
+
+    let query = query(&[]);
+    let query = format!("<iq type='set' id='q' from='hecate@elsewhere.example/x' to='{ROOM}'>{query}</iq>");
+    server.harness.inject(&query).await;
+    router.settled().await;
+
+    let offered = remote.offered.lock().await;
+    assert_eq!(offered[2..], [Kind::Iq(IqType::Error)]);
+}
+
 #[tokio::test]
 async fn banned_users_and_non_members_cannot_read_members_only_archive() {
     let (server, mut crone, _wicca, mut hag) = coven().await;
