@@ -80,6 +80,7 @@ mod regressions {
         presence_outlasts_transfer: "13682",
         resend_after_missed_block: "13728",
         transfer_during_capabilities_query: "13936",
+        resend_after_unblock: "15088",
         holder_of_locked_row_disconnects: "20112 --churn 5",
         pep_writer_changes: "20141 --churn 5",
         login_during_quota_check: "20287 --churn 5",
@@ -88,6 +89,8 @@ mod regressions {
         resend_to_standalone_node: "30124 --churn 10",
         unconfirmed_move_delays_successor: "30202 --churn 10",
         bind_outlasts_abandoned_session: "30234 --churn 10",
+        archive_page_reaches_next_session: "31030 --churn 10",
+        block_after_lost_delivery_mark: "31072 --churn 10",
     }
 }
 
