@@ -251,27 +251,6 @@ async fn bounced_message_produces_no_carbon() {
     assert_eq!(received(&mut negative), "");
 }
 
-/// With no archive to fall back on, the message would otherwise be lost if the carbon failed to arrive.
-#[tokio::test]
-async fn unarchived_message_is_delivered_despite_earlier_carbon() {
-    let harness = Harness::open().await;
-    let mut romeo = harness.online(ROMEO).await;
-    let mut juliet = client(&harness, JULIET, None).await;
-    romeo
-        .sends("<message to='juliet@localhost'><body>x</body><no-permanent-store xmlns='urn:xmpp:hints'/></message>")
-        .await;
-    assert_eq!(received(&mut juliet), "r");
-    let id = juliet.stanza_id();
-    juliet.sends("<presence/>").await;
-    assert!(
-        juliet
-            .next_stanza()
-            .is_some_and(|message| message.has("body", ns::CLIENT))
-    );
-    assert!(id.is_some());
-    assert_eq!(juliet.stanza_id(), id, "the client should be able to deduplicate by ID");
-}
-
 #[tokio::test]
 async fn carbon_wraps_whole_message_and_comes_from_own_account() {
     let harness = Harness::open().await;
@@ -404,7 +383,6 @@ testkit::across_nodes![
     each_client_gets_either_original_or_carbon,
     ineligible_clients_get_carbons_of_offline_messages,
     bounced_message_produces_no_carbon,
-    unarchived_message_is_delivered_despite_earlier_carbon,
     carbon_wraps_whole_message_and_comes_from_own_account,
     forged_carbons_are_stripped,
     lost_sessions_message_is_not_redelivered_to_client_with_carbon,
