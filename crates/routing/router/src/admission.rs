@@ -33,6 +33,9 @@ const CONTACTS: ClassLimit = ClassLimit { soft: 24, hard: 30 };
 /// Limit for messages from any room and for presence from local rooms. A client that misses a message is removed from
 /// the room.
 const ROOMS: ClassLimit = ClassLimit { soft: 28, hard: 28 };
+/// Limit for the response to an archive query that has lost a result. The inbox replaces it with a small error, which
+/// has to get through the congestion that caused the loss.
+const FAILED_QUERIES: ClassLimit = ClassLimit { soft: 31, hard: 31 };
 
 pub(crate) const INBOX_LIMIT: Limit = Limit {
     name: "sessions_inbox",
@@ -78,6 +81,7 @@ impl Admission {
         let sender = self.trust_policy.effective_sender(&session.account, stanza);
         let limit = match self.class_limit(&sender, stanza) {
             None => return FilterResult::Continue,
+            Some(_) if session.inbox.ends_failed_query(stanza) => FAILED_QUERIES,
             Some(_) if sender.trust.is_stranger() && session.is_solicited_response(stanza) => RESPONSES,
             Some(limit) => limit,
         };

@@ -114,6 +114,7 @@ fn record_recipient(flow: &RoutingState<'_>) {
     }
     if matches!(flow.stanza.kind, Kind::Iq(kind) if kind.is_request()) {
         sender.add_queried(to);
+        sender.inbox.track_query(&flow.stanza);
     }
     match flow.stanza.kind {
         Kind::Message(_) | Kind::Presence(PresenceType::Available) => sender.add_recipient(to),

@@ -19,6 +19,7 @@ use crate::{
     PipelinePoint, Replayer, Router, RoutingState, SessionDirectory, SessionTable, Step, Tracer, UndeliveredMessage,
     carbons::Carbons,
     expects_response,
+    inbox::QueryKey,
     message_rules::should_store,
     sequencer::{ReceivedOptions, Role},
 };
@@ -84,7 +85,15 @@ impl MessageDelivery {
             (None, None) => return Ok(()),
         };
         match to.local() {
-            Some(_) => self.deliver_to_account(router, flow, &to).await,
+            Some(_) => {
+                let outcome = self.deliver_to_account(router, flow, &to).await;
+                if !flow.has_reached_session
+                    && let Some(results) = QueryKey::for_result(&flow.stanza)
+                {
+                    self.forwarder.report_lost_result(&to, results);
+                }
+                outcome
+            }
             None if self.deliver_to_host(router, flow).await || !expects_response(&flow.stanza) => Ok(()),
             None => Err(StanzaError::with_text(
                 Condition::ServiceUnavailable,

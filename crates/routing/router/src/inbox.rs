@@ -16,6 +16,7 @@
 //! The queues share a stanza limit and a size limit of [`MAX_INBOX_BYTES`]. The size limit shrinks while the account's
 //! other sessions are backlogged, but never below [`GUARANTEED_INBOX_BYTES`].
 
+mod archive_queries;
 mod class_limits;
 mod deferred;
 mod delivery;
@@ -33,6 +34,9 @@ use protocol::{Stanza, StreamError};
 use storage::LogId;
 use tokio::sync::{Notify, Semaphore};
 
+use archive_queries::ArchiveQueries;
+pub use archive_queries::incomplete_page_error;
+pub(crate) use archive_queries::{OpenQuery, QueryKey};
 pub(crate) use class_limits::ClassLimit;
 use deferred::DeferredQueue;
 pub use deferred::InboxEntry;
@@ -98,6 +102,7 @@ struct State {
     sender_usage: BTreeMap<(ClassLimit, u64), u64>,
     /// Rows received from strangers (senders who are not contacts) since the inbox was last empty.
     stranger_message_ids: BTreeSet<LogId>,
+    archive_queries: ArchiveQueries,
 }
 
 /// An event returned by polling an inbox.
@@ -156,14 +161,19 @@ impl Inbox {
     }
 
     /// Queues a stanza. If the queue is nearly full, a stored message spills to the message log.
+    /// The remaining results of a failed archive query are discarded.
     ///
     /// # Errors
     /// Fails if the session has ended, or if the queue is full and the stanza has no row. The latter closes the
     /// session, so that a slow reader never blocks senders.
-    pub fn push(&self, delivery: Delivery) -> Result<(), EnqueueError> {
+    pub fn push(&self, mut delivery: Delivery) -> Result<(), EnqueueError> {
         let mut state = self.state.lock();
         if state.is_closed {
             return Err(EnqueueError::Closed(delivery));
+        }
+        // Stanzas that a transfer defers are screened on release.
+        if state.deferred_direct.is_none() && !state.archive_queries.screen(&mut delivery.stanza) {
+            return Ok(());
         }
 
         let stanza_limit = state.stanza_limit(self.capacity);

@@ -134,7 +134,7 @@ pub use hibernation::{DisconnectedStream, HibernatedSession, HibernatedStream, H
 pub use hosts::Hosts;
 pub use inbox::{
     Delivery, EnqueueError, GUARANTEED_INBOX_BYTES, Inbox, InboxEntry, InboxEvent, InboxPermit, MAX_INBOX_BYTES,
-    SHARED_INBOX_BYTES, slow_reader_error,
+    SHARED_INBOX_BYTES, incomplete_page_error, slow_reader_error,
 };
 pub use iq::{UNGUESSABLE_RESOURCE_FLAG, is_cross_domain_stranger};
 pub use message_events::{MessageEvents, extract_content, warrants_event};

@@ -27,7 +27,7 @@ use protocol::{
 };
 use router::{
     Account, Context, Disco, Feature, IqPayload, IqResult, IqTarget, Profile, Providers, Request, Session, Xep,
-    async_trait, should_archive,
+    async_trait, incomplete_page_error, should_archive,
 };
 use storage::{ArchiveRule, LogDirection, LogId, LogOwner, StoredMessage, TextExtractor};
 
@@ -233,16 +233,6 @@ async fn query(settings: &ArchiveSettings, request: &Request, account: &Account)
         }
     }
     Ok(Some(page.fin))
-}
-
-/// Returns the error that ends a page at its first undeliverable result. Sending later results or `<fin/>` would make
-/// the client page past the missing message.
-fn incomplete_page_error() -> StanzaError {
-    StanzaError::with_text(
-        Condition::ResourceConstraint,
-        "not all results could be delivered; try again later",
-    )
-    .with_type(ErrorType::Wait)
 }
 
 /// Returns the error for a client that sends queries faster than it reads the results.

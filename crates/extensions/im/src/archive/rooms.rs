@@ -13,11 +13,11 @@ use protocol::{
         muc::{Item, user_element},
     },
 };
-use router::{Context, InboxPermit, Session, async_trait};
+use router::{Context, InboxPermit, Session, async_trait, incomplete_page_error};
 use storage::{RoomId, StoredMessage};
 use tokio::time::timeout;
 
-use super::{Quotas, archive_reader, incomplete_page_error, max_page_size, slow_client_error};
+use super::{Quotas, archive_reader, max_page_size, slow_client_error};
 use crate::LiveSettings;
 
 /// Maximum page size for a client on another node or a remote server, whose inbox capacity is unknown.

@@ -133,7 +133,12 @@ impl Inbox {
         let Some(deferred_direct) = state.deferred_direct.take() else {
             return;
         };
-        for entry in deferred_direct {
+        for mut entry in deferred_direct {
+            if let InboxEntry::Stanza(delivery) = &mut entry
+                && !state.archive_queries.screen(&mut delivery.stanza)
+            {
+                continue;
+            }
             state.append_in_order(entry, self.capacity);
         }
         let waker = state.waker.take();

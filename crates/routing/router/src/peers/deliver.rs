@@ -11,7 +11,7 @@ use super::{
     Inbound,
     frame::{self, MessageOutcome, Target},
 };
-use crate::{Delivery, FilterResult, Router, Session, Trace};
+use crate::{Delivery, FilterResult, Router, Session, Trace, inbox::QueryKey};
 
 /// A stanza's row in the message log, and the row that must be delivered before it.
 #[derive(Clone, Copy)]
@@ -66,6 +66,9 @@ impl Inbound {
                 .is_none()
                 .then(|| self.admission.admit_or_leave_room(router, &session, stanza));
             if let Some(decision) = decision.filter(|decision| !decision.is_continue()) {
+                if let Some(results) = QueryKey::for_result(stanza) {
+                    session.inbox.fail_query(results);
+                }
                 rejection = rejection.or((!is_carbon).then_some(decision));
                 continue;
             }
@@ -107,6 +110,14 @@ impl Inbound {
                 None => router.reroute(stanza.clone(), hops.saturating_add(1)).await,
             },
             _ => {}
+        }
+    }
+
+    /// Handles a peer's report that it has dropped an archive result for a session.
+    pub(super) fn on_result_lost(&self, to: &Target<'_>, results: QueryKey) {
+        let Ok(jid) = to.jid.parse::<Jid>() else { return };
+        if let Some(session) = self.transfers.find_session(to.generation, &jid) {
+            session.inbox.fail_query(results);
         }
     }
 

@@ -11,6 +11,7 @@ use super::{frame::MessageOutcome, log_barrier::LogCompletion};
 use crate::{
     Accounts, ClusterState, Delivery, RoutingState, Session, SessionDirectory, SessionEntry,
     carbons::targets,
+    inbox::QueryKey,
     peers::frame::{self, Frame},
     sequencer::Sequencer,
 };
@@ -74,6 +75,24 @@ impl Forwarder {
             sender.throttle(*pause);
         }
         sent.is_ok()
+    }
+
+    /// Tells a session on any node that an archive result for it was dropped. The report takes the same route as the
+    /// rest of the page, and so precedes it.
+    pub(crate) fn report_lost_result(&self, full_jid: &Jid, results: QueryKey) {
+        let _guard = self.cluster_state.routing_guard(full_jid.bare_str());
+        if let Some(session) = self.directory.find(full_jid)
+            && session.inbox.fail_query(results)
+        {
+            return;
+        }
+        if let Some(entry) = self.cluster_state.remote_sessions.find(full_jid) {
+            let to = frame::Target {
+                jid: entry.jid.as_str(),
+                generation: entry.generation,
+            };
+            self.cluster_state.send(entry.node, &Frame::ResultLost { to, results });
+        }
     }
 
     /// Advances the position of the account's sessions to which the message `id` was not due. `reached` lists the peers

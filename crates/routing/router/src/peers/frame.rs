@@ -18,6 +18,7 @@ use super::{
 };
 use crate::{
     ConflictPolicy,
+    inbox::{OpenQuery, QueryKey},
     resend::StreamNotice,
     sequencer::{GapRisk, SequencerMessage},
     suspended_sessions::SuspendedSession,
@@ -174,6 +175,18 @@ pub(crate) enum Frame<'a> {
     },
     /// The account has a new message that is not due to any session on the receiver.
     Position { account: &'a str, id: LogId },
+    /// The sender has dropped an archive result for this session.
+    ResultLost {
+        #[serde(borrow)]
+        to: Target<'a>,
+        results: QueryKey,
+    },
+    /// A transferred session's unanswered archive queries. Precedes [`Frame::TransferComplete`].
+    OpenQueries {
+        #[serde(borrow)]
+        to: Target<'a>,
+        queries: Vec<OpenQuery>,
+    },
 }
 
 /// The reason a row was released.

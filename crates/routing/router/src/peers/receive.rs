@@ -106,6 +106,8 @@ impl Router {
             Frame::TransferComplete { to, is_intact, gap } => {
                 self.transfers.on_complete(self, node, &to, is_intact, gap);
             }
+            Frame::OpenQueries { to, queries } => self.transfers.on_open_queries(&to, queries),
+            Frame::ResultLost { to, results } => self.inbound.on_result_lost(&to, results),
             Frame::SessionMoved { generation, entry } => self.transfers.on_session_moved(self, node, generation, entry),
             Frame::Flushed { jid, generation } => {
                 self.resync.moves.on_flushed(node, jid);

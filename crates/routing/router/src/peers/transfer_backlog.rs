@@ -94,6 +94,7 @@ impl SessionTransfers {
             outgoing_transfers.remove(&session.generation);
             if is_intact {
                 self.send_gaps(session, to);
+                self.send_open_queries(session, to, moved_to.generation);
             }
             let frame = Frame::TransferComplete {
                 to: target(session, moved_to.generation),
@@ -133,6 +134,14 @@ impl SessionTransfers {
                 gap,
             };
             self.cluster_state.send(to, &frame);
+        }
+    }
+
+    fn send_open_queries(&self, session: &Session, node: u64, generation: u64) {
+        let queries = session.inbox.export_queries();
+        if !queries.is_empty() {
+            let to = target(session, generation);
+            self.cluster_state.send(node, &Frame::OpenQueries { to, queries });
         }
     }
 

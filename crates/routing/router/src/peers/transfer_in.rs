@@ -339,6 +339,14 @@ impl SessionTransfers {
         }
     }
 
+    /// Takes over the archive queries that were still unanswered on the old node.
+    pub(super) fn on_open_queries(&self, to: &Target<'_>, queries: Vec<inbox::OpenQuery>) {
+        let Ok(full_jid) = to.jid.parse::<Jid>() else { return };
+        if let Some(session) = self.find_session(to.generation, &full_jid) {
+            session.inbox.import_queries(queries);
+        }
+    }
+
     /// Handles the old node's notice that it will forward nothing more.
     pub(super) fn on_complete(
         &self,
