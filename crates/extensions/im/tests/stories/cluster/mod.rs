@@ -9,6 +9,7 @@ mod interleaving;
 mod join_and_leave;
 mod late_writes;
 mod login_races;
+mod lost_results;
 mod node_loss;
 mod offline;
 mod order;

@@ -1,0 +1,138 @@
+//! A page from a remote archive ends with an error at the first result that is dropped on its way to the client.
+
+use protocol::{Condition, IqType, Kind, StanzaError};
+use testkit::{fake_remote_servers::FakeRemoteServers, test_cluster::ClusterHarness, test_router::Client};
+
+const JULIET: &str = "juliet@localhost/balcony";
+const ROOM: &str = "ball@rooms.example";
+/// The number of large results that exceeds a remote stranger's share of the inbox.
+const LARGE_PAGE: usize = 20;
+
+#[tokio::test]
+async fn congestion_fails_page_but_not_its_retry() {
+    for node in [1, 2] {
+        let (cluster, _remote, mut juliet) = open_query().await;
+        overflow(&cluster, node).await;
+        end_page(&cluster, node, "a").await;
+        assert_truncated(&mut juliet);
+
+        juliet.sends(&query("a")).await;
+        end_page(&cluster, node, "a").await;
+        assert_complete(&mut juliet);
+    }
+}
+
+#[tokio::test]
+async fn only_affected_page_fails_after_client_catches_up() {
+    let (cluster, _remote, mut juliet) = open_query().await;
+    juliet.sends(&query("b")).await;
+    overflow(&cluster, 1).await;
+    juliet.skips();
+
+    end_page(&cluster, 1, "b").await;
+    assert_complete(&mut juliet);
+    end_page(&cluster, 1, "a").await;
+    assert_truncated(&mut juliet);
+}
+
+#[tokio::test]
+async fn failed_page_follows_moving_session() {
+    let (cluster, _remote, mut juliet) = open_query().await;
+    overflow(&cluster, 3).await;
+    juliet.skips();
+
+    let mut juliet = cluster.resume_unsettled(&juliet, 2, 3).await;
+    end_page(&cluster, 3, "a").await;
+    assert_truncated(&mut juliet);
+}
+
+#[tokio::test]
+async fn page_can_fail_after_session_has_moved() {
+    let (cluster, _remote, juliet) = open_query().await;
+    let mut juliet = cluster.resume(&juliet, 2, 3).await;
+    juliet.skips();
+
+    overflow(&cluster, 1).await;
+    end_page(&cluster, 1, "a").await;
+    assert_truncated(&mut juliet);
+}
+
+#[tokio::test]
+async fn result_dropped_on_another_node_fails_page() {
+    let (cluster, _remote, mut juliet) = open_query().await;
+    let command = |name: &str| {
+        format!("<iq type='set' id='{name}'><{name} xmlns='urn:xmpp:blocking'><item jid='{ROOM}'/></{name}></iq>")
+    };
+    juliet.sends(&command("block")).await;
+    cluster.settle().await;
+    cluster.harness(1).inject(&result("a", "0", "")).await;
+    juliet.sends(&command("unblock")).await;
+    cluster.settle().await;
+    juliet.skips();
+
+    end_page(&cluster, 1, "a").await;
+    assert_truncated(&mut juliet);
+}
+
+/// Starts three nodes, with Juliet on node 2 awaiting the results of query `a`.
+async fn open_query() -> (ClusterHarness, [FakeRemoteServers; 3], Client) {
+    let cluster = ClusterHarness::open(3).await;
+    let remote = [1, 2, 3].map(|node| FakeRemoteServers::attach(&cluster.harness(node).router));
+    let mut juliet = cluster.harness(2).online(JULIET).await;
+    juliet.sends(&query("a")).await;
+    cluster.settle().await;
+    juliet.skips();
+    (cluster, remote, juliet)
+}
+
+fn query(id: &str) -> String {
+    format!("<iq type='set' id='iq-{id}' to='{ROOM}'><query xmlns='urn:xmpp:mam:2' queryid='{id}'/></iq>")
+}
+
+fn result(query: &str, id: &str, body: &str) -> String {
+    format!(
+        "<message id='{id}' from='{ROOM}' to='{JULIET}'><result xmlns='urn:xmpp:mam:2' queryid='{query}' id='{id}'>\
+         <forwarded xmlns='urn:xmpp:forward:0'><message xmlns='jabber:client' type='groupchat' from='{ROOM}/romeo'>\
+         <body>{body}</body></message></forwarded></result></message>"
+    )
+}
+
+/// Sends more results for query `a` through `node` than Juliet's inbox admits.
+async fn overflow(cluster: &ClusterHarness, node: u64) {
+    let body = "x".repeat(100_000);
+    for number in 0..LARGE_PAGE {
+        cluster
+            .harness(node)
+            .inject(&result("a", &number.to_string(), &body))
+            .await;
+    }
+    cluster.settle().await;
+}
+
+/// Sends a small result and `<fin/>` through `node`.
+async fn end_page(cluster: &ClusterHarness, node: u64, query: &str) {
+    let fin =
+        format!("<iq type='result' id='iq-{query}' from='{ROOM}' to='{JULIET}'><fin xmlns='urn:xmpp:mam:2'/></iq>");
+    cluster.harness(node).inject(&result(query, "last", "bye")).await;
+    cluster.harness(node).inject(&fin).await;
+    cluster.settle().await;
+}
+
+/// Asserts that the client receives only consecutive results of query `a`, if any, and then an error.
+fn assert_truncated(client: &mut Client) {
+    let mut stanzas: Vec<_> = std::iter::from_fn(|| client.next_stanza()).collect();
+    let response = stanzas.pop().expect("a response");
+    assert_eq!(response.id.as_deref(), Some("iq-a"));
+    let error = StanzaError::from_stanza(&response).expect("an error");
+    assert_eq!(error.condition, Condition::ResourceConstraint);
+
+    for (number, stanza) in stanzas.iter().enumerate() {
+        assert_eq!(stanza.id.as_deref(), Some(number.to_string().as_str()));
+    }
+    assert_eq!(client.close_error(), None);
+}
+
+fn assert_complete(client: &mut Client) {
+    assert_eq!(client.next_stanza().expect("a result").id.as_deref(), Some("last"));
+    assert_eq!(client.next_stanza().expect("a response").kind, Kind::Iq(IqType::Result));
+}
