@@ -92,8 +92,8 @@ impl SessionTransfers {
         queued.append(&mut held);
         if is_complete {
             outgoing_transfers.remove(&session.generation);
+            let is_intact = is_intact && self.send_gaps(session, to);
             if is_intact {
-                self.send_gaps(session, to);
                 self.send_open_queries(session, to, moved_to.generation);
             }
             let frame = Frame::TransferComplete {
@@ -126,15 +126,11 @@ impl SessionTransfers {
     }
 
     /// Forwards the session's resync gaps. They precede `TransferComplete`, so losing them fails the resumption.
-    fn send_gaps(&self, session: &Session, to: u64) {
-        for gap in self.resync.gaps.take_for_transfer(session) {
-            let frame = Frame::Gap {
-                session: session.jid.as_str(),
-                account: session.account.id,
-                gap,
-            };
-            self.cluster_state.send(to, &frame);
-        }
+    /// Returns whether the link accepted all of them.
+    fn send_gaps(&self, session: &Session, to: u64) -> bool {
+        let gaps = &self.resync.gaps;
+        let unfilled = gaps.take_for_transfer(session);
+        gaps.forward(&self.cluster_state, to, &session.jid, session.account.id, unfilled)
     }
 
     fn send_open_queries(&self, session: &Session, node: u64, generation: u64) {

@@ -19,9 +19,9 @@ use storage::AccountId;
 use tokio::time::timeout;
 
 use crate::{
-    Context, Session,
+    ClusterState, Context, Session,
     database_timeout::with_database_timeout,
-    peers::frame::{Frame, TakeGaps},
+    peers::frame::{self, Frame, TakeGaps},
 };
 
 /// Maximum number of gaps per session, which is well above the number of contacts that an account can have online.
@@ -151,7 +151,32 @@ impl Gaps {
         let mut by_session = self.by_session.lock();
         let mut gaps = by_session.remove(&key).unwrap_or_default();
         gaps.extend(self.in_progress.lock().remove(&key).unwrap_or_default());
-        gaps.into_iter().map(Gap::for_peer).collect()
+        gaps
+    }
+
+    /// Sends gaps to the session's node. If the link rejects any, keeps them for the next pass and returns `false`.
+    pub(crate) fn forward(
+        &self,
+        cluster_state: &ClusterState,
+        node: u64,
+        session: &Jid,
+        account: AccountId,
+        mut gaps: BTreeSet<Gap>,
+    ) -> bool {
+        let peers = cluster_state.peers();
+        gaps.retain(|gap| {
+            let frame = Frame::Gap {
+                session: session.as_str(),
+                account,
+                gap: gap.clone().for_peer(),
+            };
+            peers.send(node, frame::encode(&frame)).is_err()
+        });
+        if gaps.is_empty() {
+            return true;
+        }
+        self.add(session, account, gaps);
+        false
     }
 
     pub(crate) fn insert(&self, address: String, account: AccountId, gaps: impl IntoIterator<Item = Gap>) {
@@ -200,12 +225,7 @@ impl Gaps {
             {
                 self.fill(cx, &session, gaps, &mut queries_left).await;
             } else if let Some(node) = remote_node(cx, &jid, account) {
-                let session = address.as_str();
-                for gap in gaps.into_iter().map(Gap::for_peer) {
-                    cx.router
-                        .cluster_state()
-                        .send(node, &Frame::Gap { session, account, gap });
-                }
+                self.forward(cx.router.cluster_state(), node, &jid, account, gaps);
             }
         }
         self.in_progress.lock().clear();
