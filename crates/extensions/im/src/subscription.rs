@@ -70,13 +70,17 @@ impl Feature for Subscription {
     }
 
     async fn fill_gap(&self, cx: &Context, session: &Arc<Session>, gap: &Gap) {
-        let Gap::SubscriptionRequest(contact) = gap else { return };
+        let contact = match gap {
+            Gap::SubscriptionRequest(contact) => Some(contact.as_str()),
+            Gap::Unknown => None,
+            _ => return,
+        };
         // The request may be newer than the last resync run.
         let synced = session.account.sync_roster(cx.storage()).await;
         if synced.is_err_and(|error| error.is_transient()) {
             cx.resync().gaps.add(&session.jid, session.account.id, [gap.clone()]);
         } else if session.priority().is_some() {
-            resend_requests(cx, session, Some(contact));
+            resend_requests(cx, session, contact);
         }
     }
 

@@ -187,6 +187,8 @@ pub(crate) enum Frame<'a> {
         to: Target<'a>,
         queries: Vec<OpenQuery>,
     },
+    /// The sender is stopping and has handed over its resync gaps, so its departure is not a fault.
+    GapsHandedOver,
 }
 
 /// The reason a row was released.

@@ -80,6 +80,7 @@ impl Router {
         // The peer's clients may reconnect and resend before the cleanup runs.
         self.broken_streams.on_sessions_lost(&lost);
         self.sequencer.on_node_gone(self, node, GapRisk::after(silence));
+        self.resync.moves.on_node_gone(&self.resync.gaps, node, silence);
 
         let router = self.clone();
         Box::pin(async move {
@@ -321,7 +322,7 @@ impl Membership {
         if cx.all_local_sessions().is_empty() {
             return;
         }
-        self.resync.on_fault();
+        self.resync.moves.on_rejoin(&self.resync.gaps);
         self.resync.resend_last_items(&cx);
         self.resync.presence.recheck(&cx, |_| true);
         self.cluster_state.send_all(&super::frame::Frame::JoinedWithSessions);

@@ -121,6 +121,8 @@ impl Gaps {
     /// before it leaves the cluster, because its next pass would come too late.
     ///
     /// This uses requests rather than frames, which are lost if they are still queued when the node leaves.
+    /// Only the closing `Frame::GapsHandedOver` is a frame, so that it also vouches for those before it. Peers that do
+    /// not receive it treat the departure as a crash.
     pub async fn hand_over(&self, cx: &Context) {
         let unfilled = {
             let by_session = self.by_session.lock();
@@ -140,8 +142,13 @@ impl Gaps {
         for (node, gaps) in by_node {
             handovers.push(send_in_batches(cx, node, gaps));
         }
-        if timeout(HANDOVER_TIMEOUT, join_all(handovers)).await.is_err() {
+        let Ok(accepted) = timeout(HANDOVER_TIMEOUT, join_all(handovers)).await else {
             tracing::warn!(target: "router", "timed out handing over pending resyncs to other nodes");
+            return;
+        };
+        // The repair of a recent fault may still record gaps.
+        if !accepted.contains(&false) && !cx.resync().moves.has_recent_fault() {
+            cx.router.cluster_state().send_all(&Frame::GapsHandedOver);
         }
     }
 
@@ -234,7 +241,7 @@ impl Gaps {
     async fn fill(&self, cx: &Context, session: &Arc<Session>, mut gaps: BTreeSet<Gap>, queries_left: &mut usize) {
         if gaps.contains(&Gap::Unknown) {
             gaps.extend(session.account.push_ledger.recent());
-            gaps.insert(Gap::LastItems);
+            gaps.extend([Gap::AvatarHash, Gap::LastItems]);
         }
 
         // The first gap in last items covers the ones that sort after it.
@@ -265,13 +272,17 @@ fn remote_node(cx: &Context, jid: &Jid, account: AccountId) -> Option<u64> {
     (entry.account == account.get()).then_some(entry.node)
 }
 
-async fn send_in_batches(cx: &Context, node: u64, gaps: Vec<(String, AccountId, Gap)>) {
+/// Returns whether the node accepted all gaps.
+async fn send_in_batches(cx: &Context, node: u64, gaps: Vec<(String, AccountId, Gap)>) -> bool {
+    let mut is_accepted = true;
     let peers = cx.router.cluster_state().peers();
     for batch in gaps.chunks(HANDOVER_BATCH) {
-        peers
+        let responses = peers
             .call(vec![node], &TakeGaps(batch.to_vec()), HANDOVER_TIMEOUT)
             .await;
+        is_accepted &= matches!(responses.first(), Some((_, Ok(()))));
     }
+    is_accepted
 }
 
 /// Returns whether the session has neither ended nor moved away.

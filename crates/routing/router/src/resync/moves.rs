@@ -2,6 +2,10 @@
 //!
 //! Each node notifies and repairs only its own sessions. A moving session misses both if its new node acts before it
 //! arrives, and its old node after it has left.
+//!
+//! An old node can also record gaps and forward stanzas after the transfer has completed. Those are lost with it, so the
+//! loss of a node resyncs every session that arrived shortly before it went silent. The session's origin is ignored,
+//! because it may have moved more than once. A node that has [handed over](Gaps::hand_over) its gaps is exempt.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -19,14 +23,24 @@ use super::{Gap, Gaps};
 const FAULT_WINDOW: Duration = Duration::from_secs(30);
 /// How long frames are expected for a session that has left. Must exceed the time that a link can stall.
 const LATE_FRAME_WINDOW: Duration = Duration::from_secs(120);
+/// How long arrivals are remembered. Must exceed [`LATE_FRAME_WINDOW`] plus the time to declare a node dead.
+const RETENTION: Duration = Duration::from_secs(1000);
 
 /// Recent session transfers to and from this node.
 #[derive(Default)]
 pub(crate) struct Moves {
     last_fault: Mutex<Option<Instant>>,
-    arrivals: Mutex<HashMap<(Jid, AccountId), Instant>>,
+    arrivals: Mutex<HashMap<(Jid, AccountId), Arrival>>,
+    /// Stopping peers that have handed over their gaps.
+    handed_over: Mutex<HashSet<u64>>,
     /// Keyed by bare JID.
     departures: Mutex<HashMap<Jid, Vec<Departure>>>,
+}
+
+struct Arrival {
+    at: Instant,
+    /// Whether [`Moves::on_fault`] has scheduled a resync.
+    is_resynced: bool,
 }
 
 struct Departure {
@@ -40,8 +54,36 @@ struct Departure {
 impl Moves {
     pub(crate) fn on_fault(&self, gaps: &Gaps) {
         *self.last_fault.lock() = Some(Instant::now());
-        for ((session, account), _) in self.arrivals.lock().drain() {
-            gaps.add(&session, account, [Gap::Unknown]);
+        for ((session, account), arrival) in &mut *self.arrivals.lock() {
+            if !arrival.is_resynced && arrival.at.elapsed() < FAULT_WINDOW {
+                arrival.is_resynced = true;
+                gaps.add(session, *account, [Gap::Unknown]);
+            }
+        }
+    }
+
+    pub(crate) fn on_handed_over(&self, node: u64) {
+        self.handed_over.lock().insert(node);
+    }
+
+    /// Handles the loss of a peer that was last heard from `silence` ago.
+    pub(crate) fn on_node_gone(&self, gaps: &Gaps, node: u64, silence: Duration) {
+        if !self.handed_over.lock().remove(&node) {
+            self.resync_arrivals(gaps, silence.saturating_add(LATE_FRAME_WINDOW));
+        }
+    }
+
+    /// Handles the loss of all frames that were sent to this node's previous incarnation.
+    pub(crate) fn on_rejoin(&self, gaps: &Gaps) {
+        self.resync_arrivals(gaps, Duration::MAX);
+    }
+
+    fn resync_arrivals(&self, gaps: &Gaps, max_age: Duration) {
+        *self.last_fault.lock() = Some(Instant::now());
+        for ((session, account), arrival) in &*self.arrivals.lock() {
+            if arrival.at.elapsed() < max_age {
+                gaps.add(session, *account, [Gap::Unknown]);
+            }
         }
     }
 
@@ -50,7 +92,11 @@ impl Moves {
     }
 
     pub(crate) fn on_arrival(&self, session: &Jid, account: AccountId) {
-        self.arrivals.lock().insert((session.clone(), account), Instant::now());
+        let arrival = Arrival {
+            at: Instant::now(),
+            is_resynced: false,
+        };
+        self.arrivals.lock().insert((session.clone(), account), arrival);
     }
 
     pub(crate) fn on_departure(&self, session: &Jid, account: AccountId, unaware: HashSet<u64>) {
@@ -89,7 +135,9 @@ impl Moves {
     }
 
     pub(super) fn expire(&self) {
-        self.arrivals.lock().retain(|_, at| at.elapsed() < FAULT_WINDOW);
+        self.arrivals
+            .lock()
+            .retain(|_, arrival| arrival.at.elapsed() < RETENTION);
         self.departures.lock().retain(|_, departures| {
             departures.retain(|departure| !departure.unaware.is_empty() && departure.at.elapsed() < LATE_FRAME_WINDOW);
             !departures.is_empty()
