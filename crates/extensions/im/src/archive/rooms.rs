@@ -163,9 +163,11 @@ async fn run_query(
             let payload = payload.to_element();
             check_jid_filter(room, &payload)?;
             let page = archive.query(cx, client, &payload).await?;
+            // Results that were in transit when this node was expelled are rerouted, and would be overtaken.
+            let incarnation = cx.node();
             for result in page.results {
                 let result = result.from(room.jid.clone()).to(client.clone());
-                if !cx.try_send_result(result).await {
+                if !cx.try_send_result(result).await || cx.node() != incarnation {
                     return Err(incomplete_page_error());
                 }
             }

@@ -28,7 +28,7 @@
 //! - A row is released as `GivenBack`, and replayed if it has no other holder.
 //! - An ack that did not reach the row's origin is applied locally instead (see `late_acks`). This comes first, so that
 //!   the replay cannot redeliver the row.
-//! - A stanza without a row is rerouted, unless it is a carbon.
+//! - A stanza without a row is rerouted, unless it is a carbon or concludes an archive page.
 //! - A service message is handed back to its service.
 //!
 //! All other frames are dropped.
@@ -36,7 +36,7 @@
 use std::{collections::HashMap, sync::Arc};
 
 use bytes::Bytes;
-use protocol::{Jid, Stanza};
+use protocol::{Jid, Stanza, ns};
 use storage::LogId;
 
 use super::{
@@ -85,6 +85,8 @@ impl Inbound {
                         accounts_to_replay.insert(account.jid.clone(), account);
                     }
                 }
+                // `<fin/>` vouches for the results before it, any of which may be lost in rerouting.
+                UndeliveredContent::Stanza { stanza, .. } if stanza.has("fin", ns::MAM) => {}
                 UndeliveredContent::Stanza { stanza, hops } => stanzas.push((stanza, hops)),
                 UndeliveredContent::Service { service, message } => {
                     service_messages.entry(service).or_default().push(message);
