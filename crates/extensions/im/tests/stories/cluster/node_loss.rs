@@ -202,3 +202,25 @@ async fn contacts_on_two_nodes() -> (ClusterHarness, Client, Client) {
     juliet.skips();
     (cluster, juliet, romeo)
 }
+
+#[tokio::test]
+async fn undelivered_end_of_archive_page_is_not_rerouted() {
+    let cluster = ClusterHarness::open(2).await;
+    let mut juliet = cluster.harness(2).online("juliet@localhost/balcony").await;
+    cluster.settle().await;
+    juliet.skips();
+
+    cluster.cut(1, 2);
+    let addresses = "from='coven@elsewhere.example' to='juliet@localhost/balcony'";
+    for payload in ["", "<fin xmlns='urn:xmpp:mam:2'/>"] {
+        let response = format!("<iq type='result' id='q' {addresses}>{payload}</iq>");
+        cluster.harness(1).inject(&response).await;
+    }
+    cluster.expel(1).await;
+    cluster.heal(1, 2);
+    cluster.join(1).await;
+    cluster.settle().await;
+
+    juliet.receives(&format!("<iq type='result' id='q' {addresses}/>"));
+    juliet.receives_nothing();
+}

@@ -399,6 +399,65 @@ async fn subscription_request_follows_moving_session() {
     assert_eq!(take_requests(&mut moved), 1);
 }
 
+/// Moves Juliet from node 1 through `path`, without a subscription request and a presence update that node 1 received.
+async fn move_with_missed_stanzas(cluster: &ClusterHarness, path: &[u64]) -> Client {
+    let harness = cluster.harness(3);
+    harness.make_contacts("juliet@localhost", "nurse@localhost").await;
+    let mut phone = cluster.harness(1).online("juliet@localhost/phone").await;
+    let mut nurse = harness.online("nurse@localhost/kitchen").await;
+    let mut romeo = harness.online("romeo@localhost/orchard").await;
+    nurse.sends("<presence><status>cooking</status></presence>").await;
+    romeo.sends(SUBSCRIBE).await;
+    cluster.settle().await;
+
+    let mut from = 1;
+    for &to in path {
+        phone = cluster.resume(&phone, from, to).await;
+        from = to;
+    }
+    resync(cluster, from).await;
+    cluster.settle().await;
+    phone.skips();
+    phone
+}
+
+#[tokio::test]
+async fn crash_of_empty_former_node_resyncs_moved_session() {
+    for (path, node) in [(&[2][..], 2), (&[2, 3][..], 3)] {
+        let cluster = ClusterHarness::open(3).await;
+        let mut moved = move_with_missed_stanzas(&cluster, path).await;
+
+        cluster.kill(1).await;
+        // The first pass schedules each contact's presence for the second.
+        for _ in 0..2 {
+            resync(&cluster, node).await;
+            cluster.settle().await;
+        }
+
+        let stanzas: Vec<_> = std::iter::from_fn(|| moved.next_stanza()).collect();
+        let request = Kind::Presence(PresenceType::Subscribe);
+        assert!(stanzas.iter().any(|stanza| stanza.kind == request), "{path:?}");
+        assert!(
+            stanzas.iter().any(|stanza| stanza.to_xml().contains("cooking")),
+            "{path:?}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn clean_stop_of_former_node_does_not_resync_moved_session() {
+    let cluster = ClusterHarness::open(3).await;
+    let mut moved = move_with_missed_stanzas(&cluster, &[2]).await;
+
+    let cx = cluster.harness(1).router.context();
+    cx.resync().gaps.hand_over(&cx).await;
+    cluster.settle().await;
+    cluster.leave(1).await;
+    resync(&cluster, 2).await;
+    cluster.settle().await;
+    assert_eq!(take_requests(&mut moved), 0);
+}
+
 #[tokio::test]
 async fn moved_session_keeps_advertising_its_avatar() {
     let cluster = ClusterHarness::open(2).await;
