@@ -10,10 +10,11 @@
 //! During a session transfer, the entries stay on the old node until it has forwarded everything. The new node then
 //! applies them to the stanzas that it has deferred.
 
-use std::hash::{DefaultHasher, Hash, Hasher};
+use std::hash::Hasher;
 
 use protocol::{Child, Condition, ErrorType, IqType, Jid, Kind, Stanza, StanzaError, ns};
 use serde::{Deserialize, Serialize};
+use siphasher::sip::SipHasher13;
 
 use super::Inbox;
 
@@ -163,8 +164,10 @@ impl QueryKey {
     }
 
     fn new(archive: &Jid, id: Option<&str>) -> Self {
-        let mut hasher = DefaultHasher::new();
-        (archive.as_str(), id.unwrap_or_default()).hash(&mut hasher);
+        let mut hasher = SipHasher13::new();
+        hasher.write(archive.as_str().as_bytes());
+        hasher.write_u8(0);
+        hasher.write(id.unwrap_or_default().as_bytes());
         Self(hasher.finish())
     }
 }
