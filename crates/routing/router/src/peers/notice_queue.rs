@@ -39,17 +39,18 @@ impl NoticeQueue {
         }
     }
 
-    pub(super) async fn run(&self, cx: &Context, last: &LastNotice, mut notice: BoxFuture<()>) {
+    /// Returns whether the notice has finished. Otherwise, it continues in the background.
+    pub(super) async fn run(&self, cx: &Context, last: &LastNotice, mut notice: BoxFuture<()>) -> bool {
         let is_first = last.lock().as_ref().is_none_or(JoinHandle::is_finished);
         if is_first && self.try_inline(&mut notice).await {
-            return;
+            return true;
         }
 
         // A notice that has started may hold a lock that the queued ones need, so it must keep running.
         let slot = tokio::select! {
             biased;
             slot = self.slots.clone().acquire_owned() => slot,
-            () = &mut notice, if is_first => return,
+            () = &mut notice, if is_first => return true,
         };
         let work = cx.begin_work();
         let mut last_notice = last.lock();
@@ -64,6 +65,7 @@ impl NoticeQueue {
                 notice.await;
             }
         }));
+        false
     }
 
     /// Returns whether the notice has finished.

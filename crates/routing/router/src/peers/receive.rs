@@ -386,10 +386,20 @@ impl Inbound {
                     },
                 );
             }
-            let notice = handle_notice(cx.clone(), name, sessions, stanza.clone());
-            self.notices
-                .run(&cx, &session.account.last_notice, Box::pin(notice))
-                .await;
+            let notice = handle_notice(cx.clone(), name, sessions.clone(), stanza.clone());
+            let last_notice = &session.account.last_notice;
+            if self.notices.run(&cx, last_notice, Box::pin(notice)).await {
+                continue;
+            }
+
+            // A transfer can now complete ahead of the notice, and the new node cannot tell which items have changed.
+            for gap in feature.gaps_for(&stanza) {
+                if matches!(gap, Gap::RosterItem(_) | Gap::BlocklistItem(_)) {
+                    for target in &sessions {
+                        cx.resync().gaps.add(&target.jid, target.account.id, [gap.clone()]);
+                    }
+                }
+            }
         }
     }
 }
