@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 use protocol::Jid;
 use serde::{Deserialize, Serialize};
 use storage::AccountId;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::{
     ClusterState, Context, Session,
@@ -30,7 +30,7 @@ const MAX_GAPS: usize = 100_000;
 const LAST_ITEMS_PER_PASS: usize = 1000;
 /// How much older than a lost notification its item may appear, due to slow commits, stalled links and clock skew.
 const PUBLISH_MARGIN: Duration = Duration::from_secs(1000);
-/// Time allowed for peers to accept a stopping node's gaps.
+/// Time allowed for a stopping node to hand over its gaps. It spends at most half of it waiting for background work.
 const HANDOVER_TIMEOUT: Duration = Duration::from_secs(2);
 /// Number of gaps per request, which keeps it below 1 MiB even with the longest JIDs.
 const HANDOVER_BATCH: usize = 128;
@@ -124,6 +124,11 @@ impl Gaps {
     /// Only the closing `Frame::GapsHandedOver` is a frame, so that it also vouches for those before it. Peers that do
     /// not receive it treat the departure as a crash.
     pub async fn hand_over(&self, cx: &Context) {
+        let deadline = Instant::now() + HANDOVER_TIMEOUT;
+        // Transfers and background work, such as stalled notices, can record gaps that the snapshot would miss.
+        let is_idle = !cx.router.transfers().has_pending_transfers()
+            && timeout(HANDOVER_TIMEOUT / 2, cx.router.settled()).await.is_ok();
+
         let unfilled = {
             let by_session = self.by_session.lock();
             [by_session.clone(), self.in_progress.lock().clone()]
@@ -142,12 +147,12 @@ impl Gaps {
         for (node, gaps) in by_node {
             handovers.push(send_in_batches(cx, node, gaps));
         }
-        let Ok(accepted) = timeout(HANDOVER_TIMEOUT, join_all(handovers)).await else {
+        let Ok(accepted) = timeout_at(deadline, join_all(handovers)).await else {
             tracing::warn!(target: "router", "timed out handing over pending resyncs to other nodes");
             return;
         };
         // The repair of a recent fault may still record gaps.
-        if !accepted.contains(&false) && !cx.resync().moves.has_recent_fault() {
+        if is_idle && !accepted.contains(&false) && !cx.resync().moves.has_recent_fault() {
             cx.router.cluster_state().send_all(&Frame::GapsHandedOver);
         }
     }
