@@ -163,7 +163,7 @@ async fn run_query(
             let payload = payload.to_element();
             check_jid_filter(room, &payload)?;
             let page = archive.query(cx, client, &payload).await?;
-            // Results that were in transit when this node was expelled are rerouted, and would be overtaken.
+            // An expulsion can lose results in transit, and the router only fails the pages of local clients.
             let incarnation = cx.node();
             for result in page.results {
                 let result = result.from(room.jid.clone()).to(client.clone());

@@ -75,12 +75,21 @@ impl Inbox {
 
     /// Fails the queries that a lost result may belong to. Returns `false` if the session has ended or moved.
     pub(crate) fn fail_query(&self, results: QueryKey) -> bool {
+        self.fail_matching(|key| key == results)
+    }
+
+    /// Fails every open query, because unknown results may have been lost.
+    pub(crate) fn fail_all_queries(&self) {
+        self.fail_matching(|_| true);
+    }
+
+    fn fail_matching(&self, is_affected: impl Fn(QueryKey) -> bool) -> bool {
         let mut state = self.state.lock();
         if state.deferred_direct.is_some() {
             state.archive_queries.has_unmatched_loss = true;
         }
         for query in &mut state.archive_queries.open {
-            query.has_failed |= query.results == results;
+            query.has_failed |= is_affected(query.results);
         }
         !state.is_closed
     }

@@ -189,6 +189,8 @@ pub(crate) enum Frame<'a> {
     },
     /// The sender is stopping and has handed over its resync gaps, so its departure is not a fault.
     GapsHandedOver,
+    /// Frames from the sender's previous incarnation may have been lost. Precedes all stanzas from the new one.
+    Rejoined,
 }
 
 /// The reason a row was released.

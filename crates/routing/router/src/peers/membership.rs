@@ -19,7 +19,9 @@ use storage::{LogId, Storage, StorageError};
 use tokio::sync::watch;
 
 use super::{
-    Peers, PublishError, SessionEntry, frame::MessageOutcome, requests::displaced_error,
+    Peers, PublishError, SessionEntry,
+    frame::{self, Frame, MessageOutcome},
+    requests::displaced_error,
     undelivered::is_service_message,
 };
 use crate::{
@@ -160,6 +162,13 @@ impl Router {
         let is_up_to_date = self.cluster_state().is_standalone() && self.is_active();
         let fence = (!is_up_to_date).then(|| self.cluster_state().fence_for_resync());
         self.sequencer.reset(self, peers.clone(), !is_up_to_date);
+        if !self.cluster_state().is_standalone() || !undelivered.is_empty() {
+            // Archive results may have been lost in either direction. Fail their pages before `<fin/>` can be routed.
+            self.transfers.fail_all_queries();
+            for node in peers.nodes() {
+                let _ = peers.send(node, frame::encode(&Frame::Rejoined));
+            }
+        }
         let epoch = self.cluster_state().replace(peers);
         let accounts_to_replay = self.forwarder.announce_released(released);
         self.transfers.on_transfer_targets_gone(self, &[], |_| true);
@@ -325,7 +334,7 @@ impl Membership {
         self.resync.moves.on_rejoin(&self.resync.gaps);
         self.resync.resend_last_items(&cx);
         self.resync.presence.recheck(&cx, |_| true);
-        self.cluster_state.send_all(&super::frame::Frame::JoinedWithSessions);
+        self.cluster_state.send_all(&Frame::JoinedWithSessions);
     }
 
     /// Republishes a session after a join, displacing older sessions with the same full JID.

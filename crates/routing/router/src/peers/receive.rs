@@ -108,6 +108,7 @@ impl Router {
             }
             Frame::OpenQueries { to, queries } => self.transfers.on_open_queries(&to, queries),
             Frame::ResultLost { to, results } => self.inbound.on_result_lost(&to, results),
+            Frame::Rejoined => self.transfers.fail_all_queries(),
             Frame::SessionMoved { generation, entry } => self.transfers.on_session_moved(self, node, generation, entry),
             Frame::Flushed { jid, generation } => {
                 self.resync.moves.on_flushed(node, jid);

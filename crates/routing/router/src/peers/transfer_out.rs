@@ -140,6 +140,16 @@ impl SessionTransfers {
             || !outgoing_transfers.by_generation.lock().is_empty()
     }
 
+    /// Fails the open archive queries of all local sessions, including those that are moving away.
+    pub(super) fn fail_all_queries(&self) {
+        for session in self.directory.all() {
+            session.inbox.fail_all_queries();
+        }
+        for transfer in self.outgoing.by_generation.lock().values() {
+            transfer.session.inbox.fail_all_queries();
+        }
+    }
+
     /// Handles a request from a peer whose client is resuming a stream that may be on this node.
     pub(super) async fn on_take_session(&self, router: &Arc<Router>, node: u64, mut request: Bytes) -> TransferReply {
         if !self.cluster_state.is_active() {

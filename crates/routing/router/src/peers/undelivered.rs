@@ -28,7 +28,7 @@
 //! - A row is released as `GivenBack`, and replayed if it has no other holder.
 //! - An ack that did not reach the row's origin is applied locally instead (see `late_acks`). This comes first, so that
 //!   the replay cannot redeliver the row.
-//! - A stanza without a row is rerouted, unless it is a carbon or concludes an archive page.
+//! - A stanza without a row is rerouted, unless it is a carbon or part of an archive page.
 //! - A service message is handed back to its service.
 //!
 //! All other frames are dropped.
@@ -44,7 +44,7 @@ use super::{
     frame::{self, Frame, MessageOutcome, Target},
     late_acks::AcknowledgedRow,
 };
-use crate::{Account, Forwarder, Router};
+use crate::{Account, Forwarder, Router, inbox::QueryKey};
 
 /// The recoverable content of an undelivered frame.
 enum UndeliveredContent<'a> {
@@ -85,8 +85,9 @@ impl Inbound {
                         accounts_to_replay.insert(account.jid.clone(), account);
                     }
                 }
-                // `<fin/>` vouches for the results before it, any of which may be lost in rerouting.
-                UndeliveredContent::Stanza { stanza, .. } if stanza.has("fin", ns::MAM) => {}
+                // Rerouted results would arrive out of order, and `<fin/>` vouches for them.
+                UndeliveredContent::Stanza { stanza, .. }
+                    if stanza.has("fin", ns::MAM) || QueryKey::for_result(&stanza).is_some() => {}
                 UndeliveredContent::Stanza { stanza, hops } => stanzas.push((stanza, hops)),
                 UndeliveredContent::Service { service, message } => {
                     service_messages.entry(service).or_default().push(message);
