@@ -74,6 +74,23 @@ async fn result_dropped_on_another_node_fails_page() {
     assert_truncated(&mut juliet);
 }
 
+#[tokio::test]
+async fn expulsion_of_either_node_fails_page() {
+    for node in [1, 2] {
+        let (cluster, _remote, mut juliet) = open_query().await;
+        cluster.cut(1, 2);
+        cluster.harness(1).inject(&result("a", "0", "")).await;
+        cluster.expel(node).await;
+        cluster.heal(1, 2);
+        cluster.join(node).await;
+        cluster.settle().await;
+        juliet.skips();
+
+        end_page(&cluster, 1, "a").await;
+        assert_truncated(&mut juliet);
+    }
+}
+
 /// Starts three nodes, with Juliet on node 2 awaiting the results of query `a`.
 async fn open_query() -> (ClusterHarness, [FakeRemoteServers; 3], Client) {
     let cluster = ClusterHarness::open(3).await;

@@ -459,6 +459,22 @@ async fn clean_stop_of_former_node_does_not_resync_moved_session() {
 }
 
 #[tokio::test]
+async fn stop_of_busy_former_node_resyncs_moved_session() {
+    let cluster = ClusterHarness::open(3).await;
+    let mut moved = move_with_missed_stanzas(&cluster, &[2]).await;
+
+    let cx = cluster.harness(1).router.context();
+    let work = cx.begin_work();
+    cx.resync().gaps.hand_over(&cx).await;
+    drop(work);
+    cluster.settle().await;
+    cluster.leave(1).await;
+    resync(&cluster, 2).await;
+    cluster.settle().await;
+    assert_eq!(take_requests(&mut moved), 1);
+}
+
+#[tokio::test]
 async fn moved_session_keeps_advertising_its_avatar() {
     let cluster = ClusterHarness::open(2).await;
     let mut phone = cluster.harness(1).online("juliet@localhost/phone").await;
