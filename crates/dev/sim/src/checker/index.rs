@@ -23,6 +23,8 @@ const KILL_TIME: Duration = Duration::from_millis(100);
 const LEASE_TIME: Duration = Duration::from_secs(6);
 /// Time allowed for a fenced cluster to find the database again and revive its lease.
 const REVIVAL_TIME: Duration = Duration::from_secs(12);
+/// Time allowed for a resumed stream to deliver the stanzas that were queued for it.
+const RETRANSMISSION_TIME: Duration = Duration::from_secs(1);
 
 #[derive(Default)]
 pub(super) struct Index<'a> {
@@ -340,6 +342,32 @@ impl<'a> Index<'a> {
             && self
                 .possible_revocations(message.sent_at..at)
                 .any(|revocation| revocation == Revocation::Deletion(recipient))
+    }
+
+    /// Returns whether the bounce at `position` in the history may date from a fault, and have been queued until its sender
+    /// resumed. Only the message's first bounce on that connection qualifies, because a second one rejects the resend.
+    pub(super) fn may_be_queued_bounce(&self, id: &str, position: usize) -> bool {
+        let Some(message) = self.messages.get(id) else {
+            return false;
+        };
+        let at = self.events[position].0;
+        let previous = self.events[..position].iter().rfind(|(_, event)| match event {
+            Event::Resumed(device, _) | Event::LoggedIn(device, _) => *device == message.from,
+            Event::Bounced(other, _) => other.as_str() == id,
+            _ => false,
+        });
+        let Some((resumed_at, Event::Resumed(..))) = previous else {
+            return false;
+        };
+
+        // `<resumed/>` acknowledges a permanently rejected message just ahead of its bounce.
+        let is_recent = |time: Duration| at <= time + RETRANSMISSION_TIME;
+        let overlaps_fault =
+            !self.recent_faults(message.sent_at).is_empty() || !self.faults(message.sent_at..*resumed_at).is_empty();
+        overlaps_fault
+            && message.sent_at < *resumed_at
+            && is_recent(*resumed_at)
+            && message.acknowledged_at.is_none_or(is_recent)
     }
 
     /// Returns whether the archive's owner blocked the sender later in the round, which discards undelivered messages.

@@ -620,7 +620,7 @@ impl Checker<'_> {
     /// Availability: every disconnect and bounce must be explained by a fault or a revocation.
     fn check_availability(&mut self) {
         let index = self.index;
-        for (at, event) in index.events {
+        for (position, (at, event)) in index.events.iter().enumerate() {
             match event {
                 Event::Disconnected(.., reason) | Event::LoginFailed(.., reason) if reason.starts_with("invalid ") => {
                     self.report(Anomaly::ProtocolError, *at, format!("{event:?}"));
@@ -647,7 +647,7 @@ impl Checker<'_> {
                         .messages
                         .get(id.as_str())
                         .is_some_and(|message| index.may_reject(message) || index.may_reject_original(message, *at));
-                    if !is_revoked && index.recent_faults(*at).is_empty() {
+                    if !is_revoked && index.recent_faults(*at).is_empty() && !index.may_be_queued_bounce(id, position) {
                         self.report(Anomaly::UnexplainedBounce, *at, format!("{event:?}"));
                     }
                 }
