@@ -444,6 +444,32 @@ fn stalls_and_unexplained_bounces_are_violations() {
 }
 
 #[test]
+fn bounce_from_fault_may_wait_for_resumption() {
+    let bounce = Event::Bounced("a".into(), "internal-server-error".into());
+    let resumption = Event::Resumed(desktop(Alice), 1);
+    for fault_start in [9, 12] {
+        let script = Script::default()
+            .fault(Fault::DatabaseFailover, fault_start, 19)
+            .at(10, sent("a", Alice, TO_BOB))
+            .at(11, Event::WentOffline(desktop(Alice)))
+            .at(22, Event::Recovered)
+            .at(30, resumption.clone())
+            .at(30, bounce.clone())
+            .expect(&[]);
+
+        for unexplained in [
+            script.clone().without(&resumption),
+            script.clone().without(&Event::Injected(Fault::DatabaseFailover)),
+            script.clone().without(&bounce).at(32, bounce.clone()),
+            script.clone().at(10, Event::Acknowledged("a".into())),
+            script.at(30, bounce.clone()),
+        ] {
+            unexplained.expect(&[UnexplainedBounce]);
+        }
+    }
+}
+
+#[test]
 fn bounce_after_ack_requires_resend_fault_and_deleted_recipient() {
     let erin = Entity::User(Erin);
     let script = Script::one_message(erin)
