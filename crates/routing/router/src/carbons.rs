@@ -79,11 +79,10 @@ impl CarbonRecipients {
         // A moving session can briefly be in both tables. Its local inbox forwards to the new node. A different
         // session that is only trying to bind the same full JID forwards nothing.
         let is_moving = |entry: &SessionEntry| {
-            let bound_at = entry.bound_at.as_microsecond();
             sessions
                 .iter()
                 .filter(|session| !session.is_tentative())
-                .any(|session| session.jid == entry.jid && session.client.bound_at.as_microsecond() == bound_at)
+                .any(|session| entry.is_same_login(session))
         };
         let remote = entries.iter().filter(|entry| entry.has_carbons && !is_moving(entry));
         let mut recipients = Self {

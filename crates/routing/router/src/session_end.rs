@@ -71,6 +71,9 @@ impl Router {
         let continues_elsewhere = self.device_hooks.session_ending(self, session);
         if !continues_elsewhere {
             self.message_events.publish_undelivered(session, &queued);
+        }
+        // The end of a session that has moved is announced by its new node.
+        if !continues_elsewhere && !session.has_moved() {
             for feature in self.features().iter() {
                 feature.session_ended(&cx, session).await;
             }

@@ -4,6 +4,8 @@ use jiff::Timestamp;
 use protocol::Jid;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error};
 
+use crate::Session;
+
 /// The session data published to all nodes. The presence stanza itself stays on the owning node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SessionEntry {
@@ -53,6 +55,12 @@ impl SessionEntry {
     #[must_use]
     pub fn is_same(&self, other: &Self) -> bool {
         (self.node, self.generation) == (other.node, other.generation)
+    }
+
+    /// Returns whether this entry describes `session`, on any node, rather than another login with its full JID.
+    pub(crate) fn is_same_login(&self, session: &Session) -> bool {
+        // Entries are serialized with microsecond precision.
+        self.jid == session.jid && self.bound_at.as_microsecond() == session.client.bound_at.as_microsecond()
     }
 }
 

@@ -45,6 +45,7 @@ impl Router {
     /// Handles the end of a remote session. Its unavailable presence may still be in transit.
     pub fn on_remote_session_ended(&self, full_jid: &Jid, node: u64, generation: u64) {
         self.cluster_state().remote_sessions.remove(full_jid, node, generation);
+        self.transfers.on_entry_removed(full_jid);
     }
 
     /// Handles a frame from a peer. The peer's next frame is not handled until this returns.
@@ -231,10 +232,10 @@ impl Inbound {
         let account = entry
             .priority
             .and_then(|_| self.accounts.get_cached(entry.jid.bare_str()));
-        let predecessor = self.directory.find(&entry.jid);
+        let predecessor = self.directory.find(&entry.jid).map(|session| (session, entry.clone()));
         let old_entry = self.cluster_state.remote_sessions.put(entry);
-        if let Some(session) = predecessor {
-            self.transfers.outgoing.on_published(&session, node);
+        if let Some((session, entry)) = predecessor {
+            self.transfers.outgoing.on_published(&session, &entry);
         }
         if let (None, Some(account)) = (&old_entry, account)
             && account.has_left_rows()

@@ -31,6 +31,7 @@
 //! |---|---|
 //! | the old node fails or times out before step 2 | `item-not-found`; the session dies with its node, or keeps waiting there for its client |
 //! | the new node fails or stalls before step 3 | the old node withdraws its entry, so that a late compare-and-set fails, and ends the session; its rows go to other sessions or stay in the log |
+//! | step 3 commits, but the new node times out waiting for it | the new node ends the session; once its entry is removed, the old node ends its copy without announcing it again |
 //! | the old node fails after step 3 | `item-not-found`, unless it had forwarded everything; the session ends, and its rows go to other sessions or stay in the log |
 //! | the old node's inbox overflows, or forwarding times out | `item-not-found`; the session ends likewise |
 //! | the new node fails after step 3 | the session is lost like any other on that node, and forwarded stanzas are returned |

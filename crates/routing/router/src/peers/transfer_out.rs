@@ -85,10 +85,18 @@ impl OutgoingTransfers {
             .map(|transfer| transfer.session.clone())
     }
 
-    /// Records that the replicated directory places the full JID of a local session on `node`.
-    pub(super) fn on_published(&self, session: &Session, node: u64) {
-        if let Some(transfer) = self.by_generation.lock().get_mut(&session.generation) {
-            transfer.is_successor_published |= transfer.to == node;
+    /// Records that the replicated directory places the full JID of a local session on a peer.
+    pub(super) fn on_published(&self, session: &Session, entry: &SessionEntry) {
+        let mut outgoing_transfers = self.by_generation.lock();
+        let Some(transfer) = outgoing_transfers.get_mut(&session.generation) else {
+            return;
+        };
+        if entry.is_same_login(session) {
+            transfer.is_successor_published |= transfer.to == entry.node;
+        } else if entry.bound_at > session.client.bound_at {
+            // A node that catches up from a snapshot can see the next login without having seen the session end.
+            transfer.is_successor_published = true;
+            session.close(transfer_failed());
         }
     }
 
@@ -201,7 +209,7 @@ impl SessionTransfers {
             .call(vec![node], &frame::OfferHibernated(offer), OFFER_TIMEOUT)
             .await;
         let is_taken = matches!(responses.first(), Some((_, Ok(true))));
-        is_taken || self.outgoing.cancel(session).is_none()
+        is_taken || session.has_moved() || self.outgoing.cancel(session).is_none()
     }
 
     /// Starts a transfer and returns the session's state. If the state is too large, for example because of directed
@@ -264,10 +272,14 @@ impl SessionTransfers {
         if self.outgoing.session(&session.jid, session.generation).is_none() {
             return;
         }
-        // This races with the new node's compare-and-set, which fails if the withdrawal comes first.
-        let peers = self.cluster_state.peers();
-        peers.withdraw(session.jid.clone(), session.generation).await;
-        if let Some(successor) = self.successor(&session) {
+        if !session.has_moved() {
+            // This races with the new node's compare-and-set, which fails if the withdrawal comes first.
+            let peers = self.cluster_state.peers();
+            peers.withdraw(session.jid.clone(), session.generation).await;
+        }
+        if !session.has_moved()
+            && let Some(successor) = self.successor(&session)
+        {
             self.start_forwarding(
                 router,
                 successor.node,
@@ -287,8 +299,31 @@ impl SessionTransfers {
         let outgoing_transfers = self.outgoing.by_generation.lock();
         outgoing_transfers
             .get(&session.generation)
-            .is_some_and(|transfer| transfer.to == entry.node)
+            .is_some_and(|transfer| transfer.to == entry.node && entry.is_same_login(session))
             .then_some(entry)
+    }
+
+    /// Retires the local copy of a session that has moved and ended before its [`Frame::SessionMoved`] arrived. That
+    /// frame is never sent if the new node timed out on a takeover that still committed.
+    pub(super) fn on_entry_removed(&self, full_jid: &Jid) {
+        let Some(session) = self.directory.find(full_jid) else {
+            return;
+        };
+        let is_published = |transfer: &OutgoingTransfer| transfer.is_successor_published;
+        if !self
+            .outgoing
+            .by_generation
+            .lock()
+            .get(&session.generation)
+            .is_some_and(is_published)
+        {
+            return;
+        }
+
+        // Stop routing to the copy now, or it would divert the next login's messages. The watchdog then ends it.
+        self.directory.remove(&session);
+        session.retire();
+        session.close(transfer_failed());
     }
 
     /// Handles the requesting node's notice that it now owns the session.
