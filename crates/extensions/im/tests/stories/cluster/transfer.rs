@@ -126,3 +126,31 @@ async fn carbon_from_failed_transfer_does_not_reach_next_session() {
     cluster.settle().await;
     successor.receives_nothing();
 }
+
+#[tokio::test]
+async fn unconfirmed_move_does_not_divert_messages_from_next_login() {
+    for node in [1, 3] {
+        let (cluster, _romeo, juliet) = romeo_and_juliet(3).await;
+        let mut sender = cluster.harness(2).client("romeo@localhost/desk").await;
+        // Keeps the account's sequencer on the old node.
+        let _desk = cluster.harness(2).client("juliet@localhost/desk").await;
+        cluster.settle().await;
+
+        let moved = cluster.resume_unsettled(&juliet, 2, 3).await;
+        cluster.cut(3, 2);
+        moved.leaves().await;
+        let directory = cluster.harness(2).router.directory();
+        assert!(directory.find(&juliet.session.jid).is_none());
+        juliet.session.ended().await;
+        cluster.heal(3, 2);
+        cluster.settle().await;
+
+        let mut next = cluster.harness(node).client("juliet@localhost/balcony").await;
+        cluster.settle().await;
+        sender
+            .sends("<message type='chat' id='1' to='juliet@localhost/balcony'><body>hi</body></message>")
+            .await;
+        cluster.settle().await;
+        assert_eq!(ids(&mut next), ["1"], "login on node {node}");
+    }
+}
