@@ -28,6 +28,8 @@ pub(super) enum Lookup {
 
 /// Returns one result per message.
 pub(super) async fn look_up(router: &Router, account: AccountId, messages: Vec<Provenance>) -> Vec<Lookup> {
+    router.sequencer.wait_for_dissolution().await;
+
     let log = router.storage.log();
     let request = FindQueued { account, messages };
     let peers = router.cluster_state.peers();

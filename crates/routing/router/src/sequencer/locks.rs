@@ -244,6 +244,10 @@ impl Locks {
         node == self.me || self.peers.contains(&node)
     }
 
+    pub(super) fn into_peers(self) -> BTreeSet<u64> {
+        self.peers
+    }
+
     /// Returns the lock's holder. A peer may have released it in the meantime.
     pub(super) fn holder(&self, account: &Jid) -> Option<Term> {
         let holder = self.queues.get(account)?.iter().find(|request| request.is_held)?;

@@ -7,9 +7,11 @@
 //! - `locks` chooses the sequencer, and `state` connects it to the rest.
 //! - `outbox` is the origin's side, and `worker` the sequencer's. They exchange the types in `message`.
 //! - `turn` reports the outcome of a write, and `duplicates` recognizes resends and resubmissions.
+//! - `dissolution` keeps duplicate lookups reliable when clustering is disabled.
 //! - `gap` recovers the messages that a session missed because a node failed, and `clock_skew` keeps IDs increasing.
 
 mod clock_skew;
+mod dissolution;
 mod duplicates;
 mod gap;
 mod locks;
@@ -19,7 +21,7 @@ mod state;
 mod turn;
 mod worker;
 
-use std::{sync::Arc, time::Duration};
+use std::{mem, sync::Arc, time::Duration};
 
 use base::limits::{Bound, Limit, Unit};
 use futures_util::FutureExt;
@@ -36,6 +38,7 @@ use crate::{
     message_rules::is_carbon_or_query_result,
     peers::frame::{self, Frame},
 };
+use dissolution::Dissolution;
 pub(crate) use gap::{ArchivePosition, GapRisk, TransferredPosition, open as open_gap};
 use locks::Locks;
 use message::Submission;
@@ -127,7 +130,7 @@ impl Sequencer {
             return None;
         }
         let lane = state.lanes.entry(jid.clone()).or_default();
-        if std::mem::replace(&mut lane.is_busy, true) {
+        if mem::replace(&mut lane.is_busy, true) {
             return None;
         }
         flow.turn = Some(Turn::inline(identity.provenance, state.writer, role));
@@ -357,7 +360,9 @@ impl Sequencer {
         for node in &nodes {
             let _ = peers.send(*node, frame::encode(&Frame::Hello));
         }
-        state.locks = Locks::new(peers.me(), &nodes);
+        let former_peers = mem::replace(&mut state.locks, Locks::new(peers.me(), &nodes)).into_peers();
+        let is_dissolving = peers.is_standalone() && !state.is_departing && !former_peers.is_empty();
+        state.dissolution = is_dissolving.then(|| Dissolution::start(router.storage.clone(), former_peers));
         state.peers = peers;
         state.writer = router.storage.log().writer();
         state.last_received.clear();
@@ -383,9 +388,25 @@ impl Sequencer {
         state.advance_all(router);
     }
 
-    /// Stops submitting the messages that their senders will resend, for good. Does nothing outside a cluster.
+    /// Waits until former peers can no longer store a message that a lookup would miss.
+    async fn wait_for_dissolution(&self) {
+        let is_pending = || {
+            self.state
+                .lock()
+                .dissolution
+                .as_ref()
+                .is_some_and(Dissolution::is_pending)
+        };
+        while is_pending() {
+            sleep(FLUSH_POLL_INTERVAL).await;
+        }
+    }
+
+    /// Stops submitting the messages that their senders will resend, for good. A standalone node stores them instead.
     pub(crate) fn abandon_resendable(&self) {
         let mut state = self.state.lock();
+        // A stopping node risks a duplicate rather than lose the messages that are waiting for a lookup.
+        state.dissolution = None;
         if state.peers.is_standalone() && state.peers.is_active() {
             return;
         }

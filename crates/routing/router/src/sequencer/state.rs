@@ -14,6 +14,7 @@ use tokio::time::{sleep, timeout};
 
 use super::{
     clock_skew::ClockSkew,
+    dissolution::Dissolution,
     duplicates::RecentResends,
     locks::{Effect, LockMessage, Locks, Term},
     message::{Outcome, SequencerMessage, decode_error},
@@ -39,6 +40,8 @@ pub(super) struct State {
     pub(super) locks: Locks,
     /// Whether this node is shutting down while its cluster may keep serving.
     pub(super) is_departing: bool,
+    /// Set if this node has left its peers because clustering was disabled.
+    pub(super) dissolution: Option<Dissolution>,
     /// The accounts that have sessions on this node.
     pub(super) online: HashMap<Jid, Online, RandomState>,
     /// The accounts that have messages in progress on this node.
@@ -77,6 +80,7 @@ impl State {
             writer: None,
             locks: Locks::default(),
             is_departing: false,
+            dissolution: None,
             online: HashMap::default(),
             lanes: HashMap::default(),
             resends: RecentResends::default(),
