@@ -1,12 +1,13 @@
 //! An account's messages have one order, without gaps or duplicates, even if its sequencer changes or fails.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use im::{OfflinePolicy, Settings};
 use protocol::{
     Condition, StanzaError, ns,
     xep::carbons::{Carbon, unwrap_carbon},
 };
+use storage::{ListedMember, Takeover, TakeoverReason};
 use testkit::{test_cluster::ClusterHarness, test_router::Client};
 use tokio::time::timeout;
 
@@ -151,6 +152,43 @@ async fn abandoned_submission_is_stored_by_its_sequencer_but_not_acknowledged() 
     cluster.settle().await;
 
     assert_eq!(romeo.handled(), 0, "the sender must resend the message");
+    assert_eq!(archive(&mut phone).await, ["1"]);
+}
+
+#[tokio::test]
+async fn submission_in_transit_is_stored_once_when_clustering_is_disabled() {
+    let cluster = ClusterHarness::open(3).await;
+    pin_sequencer(&cluster, 3).await;
+    let mut phone = device(&cluster, 2, "phone").await;
+    let mut romeo = romeo(&cluster).await;
+
+    let storage = cluster.harness(3).router.storage();
+    let takeover = Takeover {
+        me: ListedMember { id: 3, server: 3 },
+        new_group: 7,
+        lease_millis: 1000,
+        reason: TakeoverReason::Released,
+    };
+    let row = storage.cluster().read().await.unwrap();
+    let group = storage.cluster().take_over(&row, &takeover).await.unwrap().unwrap();
+
+    cluster.cut(1, 3);
+    romeo.sends(&chat(JULIET, 1)).await;
+    cluster.settle().await;
+    // The origin leaves first, and its submission arrives before the sequencer notices.
+    let standalone = Arc::new(router::Standalone::default());
+    cluster.harness(1).router.leave(standalone).await;
+    let _ = timeout(SETTLE_TIMEOUT, cluster.settle()).await;
+    cluster.heal(1, 3);
+    assert_eq!(wait_for_messages(&cluster, &mut phone, 1).await, ["1"]);
+
+    storage.log().flush().await.unwrap();
+    assert!(storage.cluster().release(group, 3).await.unwrap());
+    cluster.settle().await;
+    cluster.leave(1).await;
+    cluster.settle().await;
+
+    assert_eq!(romeo.handled(), 1);
     assert_eq!(archive(&mut phone).await, ["1"]);
 }
 
