@@ -169,8 +169,9 @@ async fn submission_in_transit_is_stored_once_when_clustering_is_disabled() {
         lease_millis: 1000,
         reason: TakeoverReason::Released,
     };
-    let row = storage.cluster().read().await.unwrap();
-    let group = storage.cluster().take_over(&row, &takeover).await.unwrap().unwrap();
+    let row = storage.cluster().read().await.expect("the cluster row is readable");
+    let group = storage.cluster().take_over(&row, &takeover).await;
+    let group = group.expect("the database is up").expect("the lease is free");
 
     cluster.cut(1, 3);
     romeo.sends(&chat(JULIET, 1)).await;
@@ -182,8 +183,8 @@ async fn submission_in_transit_is_stored_once_when_clustering_is_disabled() {
     cluster.heal(1, 3);
     assert_eq!(wait_for_messages(&cluster, &mut phone, 1).await, ["1"]);
 
-    storage.log().flush().await.unwrap();
-    assert!(storage.cluster().release(group, 3).await.unwrap());
+    storage.log().flush().await.expect("the log flushes");
+    assert!(storage.cluster().release(group, 3).await.expect("the database is up"));
     cluster.settle().await;
     cluster.leave(1).await;
     cluster.settle().await;
