@@ -8,7 +8,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Result, ensure};
 use parking_lot::Mutex;
 use sim::{Fault, KNOWN_DEFECTS};
 
@@ -16,12 +16,15 @@ use crate::{Options, failure, scenario::Scenario, server_log::RECOVERY_PATHS, si
 
 /// Returns whether all seeds passed.
 pub(crate) fn run(options: &Options) -> Result<bool> {
-    let seeds = select_seeds(options)?;
+    let budget = Budget::new(options);
+    let seeds = Mutex::new(select_seeds(options, budget)?);
     let jobs = options.jobs.map_or_else(thread::available_parallelism, Ok)?;
-    let queue = Mutex::new(seeds.iter());
-    let next_scenario = || Some(options.scenario(*queue.lock().next()?));
 
     let started = Instant::now();
+    let next_scenario = || match budget {
+        Budget::Time(limit) if started.elapsed() >= limit => None,
+        _ => seeds.lock().next().map(|seed| options.scenario(seed)),
+    };
     let mut summary = Summary::default();
     thread::scope(|scope| {
         let (sender, results) = mpsc::channel();
@@ -34,7 +37,7 @@ pub(crate) fn run(options: &Options) -> Result<bool> {
         }
         for (report, scenario) in results {
             summary.add(options, &scenario, report?);
-            summary.show_progress(seeds.len(), started.elapsed());
+            summary.show_progress(budget, started.elapsed());
             if !summary.failures.is_empty() && !options.keep_going {
                 break;
             }
@@ -52,26 +55,48 @@ pub(crate) fn run(options: &Options) -> Result<bool> {
     Ok(summary.failures.is_empty())
 }
 
-fn select_seeds(options: &Options) -> Result<Vec<u64>> {
+/// Decides when a campaign ends.
+#[derive(Clone, Copy)]
+enum Budget {
+    Seeds(usize),
+    /// Wall time, after which only the seeds that have started are finished.
+    Time(Duration),
+}
+
+impl Budget {
+    fn new(options: &Options) -> Self {
+        match options.minutes {
+            Some(minutes) => Self::Time(Duration::from_mins(minutes.into())),
+            None if options.seeds.is_empty() => Self::Seeds(options.count.get()),
+            None => Self::Seeds(options.seeds.len()),
+        }
+    }
+}
+
+fn select_seeds(options: &Options, budget: Budget) -> Result<Box<dyn Iterator<Item = u64> + Send + '_>> {
     /// Far more than it takes to draw any possible combination of faults.
     const MAX_SKIPPED: usize = 100_000;
     if !options.seeds.is_empty() {
-        return Ok(options.seeds.clone());
+        return Ok(Box::new(options.seeds.iter().copied()));
     }
 
     let first = options.from.unwrap_or_else(|| fastrand::u64(..1_000_000_000));
-    println!("Running {} seeds from {first}", options.count);
-    let mut candidates = first..=u64::MAX;
     let is_wanted = |seed: &u64| options.scenario(*seed).combines(&options.with);
-    (0..options.count)
-        .map(|_| {
-            candidates
-                .by_ref()
-                .take(MAX_SKIPPED)
-                .find(is_wanted)
-                .context("no seed combines these faults")
-        })
-        .collect()
+    ensure!(
+        (first..=u64::MAX).take(MAX_SKIPPED).any(|seed| is_wanted(&seed)),
+        "no seed combines these faults"
+    );
+    let seeds = (first..=u64::MAX).filter(is_wanted);
+    Ok(match budget {
+        Budget::Seeds(count) => {
+            println!("Running {count} seeds from {first}");
+            Box::new(seeds.take(count))
+        }
+        Budget::Time(limit) => {
+            println!("Running seeds from {first} for {} s", limit.as_secs());
+            Box::new(seeds)
+        }
+    })
 }
 
 fn run_seed(options: &Options, scenario: &Scenario) -> Result<Report> {
@@ -132,14 +157,16 @@ impl Summary {
     }
 
     /// Updates the status line on a terminal, or else prints it for every tenth seed.
-    fn show_progress(&self, total: usize, elapsed: Duration) {
-        let remaining = elapsed
-            .mul_f64((total - self.seeds) as f64 / self.seeds as f64)
-            .as_secs();
+    fn show_progress(&self, budget: Budget, elapsed: Duration) {
+        let duration = match budget {
+            Budget::Seeds(total) => elapsed.mul_f64(total as f64 / self.seeds as f64),
+            Budget::Time(limit) => limit,
+        };
         let status = format!(
-            "{}/{total} seeds, {} failed, about {remaining} s left",
+            "{} seeds, {} failed, about {} s left",
             self.seeds,
-            self.failures.len()
+            self.failures.len(),
+            duration.saturating_sub(elapsed).as_secs()
         );
         if stderr().is_terminal() {
             clear_progress();

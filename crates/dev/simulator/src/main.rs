@@ -33,14 +33,17 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 #[command(bin_name = "cargo xtask sim")]
 struct Options {
     /// Seeds to run [default: consecutive seeds, see --from and --count]
-    #[arg(conflicts_with_all = ["from", "count", "replay"])]
+    #[arg(conflicts_with_all = ["from", "count", "minutes", "replay"])]
     seeds: Vec<u64>,
     /// First seed [default: random]
     #[arg(long, value_name = "SEED")]
     from: Option<u64>,
     /// Number of seeds
-    #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u64).range(1..))]
-    count: u64,
+    #[arg(long, default_value = "100")]
+    count: NonZeroUsize,
+    /// Keep starting seeds for this long, instead of running a fixed number
+    #[arg(long, conflicts_with = "count", value_parser = clap::value_parser!(u32).range(1..))]
+    minutes: Option<u32>,
     /// Cluster size [default: chosen by the seed]
     #[arg(long, value_parser = clap::value_parser!(u8).range(1..=5))]
     nodes: Option<u8>,
@@ -66,7 +69,7 @@ struct Options {
     #[arg(long, value_name = "BUG")]
     plant: Option<PlantedBug>,
     /// Run one seed and save its timeline
-    #[arg(long, value_name = "SEED", conflicts_with_all = ["from", "count", "keep_going", "check_determinism"])]
+    #[arg(long, value_name = "SEED", conflicts_with_all = ["from", "count", "minutes", "keep_going", "check_determinism"])]
     replay: Option<u64>,
     /// Incidents to leave out of the replay, as printed after shrinking
     #[arg(long, value_name = "NUMBERS", value_delimiter = ',', requires = "replay")]
