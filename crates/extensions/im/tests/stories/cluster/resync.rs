@@ -345,6 +345,47 @@ async fn gaps_of_moved_session_survive_crash_of_old_node() {
     assert!(std::iter::from_fn(|| moved.next_stanza()).any(|stanza| stanza.find("unblock", ns::BLOCKING).is_some()));
 }
 
+#[tokio::test]
+async fn list_change_known_only_to_crashed_former_node_is_pushed() {
+    let block = "<block xmlns='urn:xmpp:blocking'><item jid='tybalt@localhost'/></block>";
+    let unblock_all = "<unblock xmlns='urn:xmpp:blocking'/>";
+    let add = "<query xmlns='jabber:iq:roster'><item jid='tybalt@localhost'/></query>";
+    let remove = "<query xmlns='jabber:iq:roster'><item jid='tybalt@localhost' subscription='remove'/></query>";
+    for (setup, change, name, namespace) in [
+        (block, unblock_all, "unblock", ns::BLOCKING),
+        (unblock_all, block, "block", ns::BLOCKING),
+        (add, remove, "query", ns::ROSTER),
+    ] {
+        let cluster = ClusterHarness::open(3).await;
+        let mut laptop = cluster.harness(3).client("juliet@localhost/laptop").await;
+        laptop.sends(&format!("<iq type='set' id='setup'>{setup}</iq>")).await;
+        cluster.settle().await;
+        let mut phone = cluster.harness(1).online("juliet@localhost/phone").await;
+        phone
+            .sends("<iq type='get' id='list'><blocklist xmlns='urn:xmpp:blocking'/></iq>")
+            .await;
+        cluster.settle().await;
+
+        // Dropping the notice stands in for node 1 crashing before it has handled it.
+        cluster.cut(3, 1);
+        laptop.sends(&format!("<iq type='set' id='change'>{change}</iq>")).await;
+        cluster.settle().await;
+        cluster.drop_frames(3, 1);
+        cluster.heal(3, 1);
+        let mut moved = cluster.resume(&phone, 1, 2).await;
+        moved.skips();
+        cluster.kill(1).await;
+
+        // The first pass schedules the changed roster items for the second.
+        for _ in 0..2 {
+            resync(&cluster, 2).await;
+            cluster.settle().await;
+        }
+        let mut stanzas = std::iter::from_fn(|| moved.next_stanza());
+        assert!(stanzas.any(|stanza| stanza.find(name, namespace).is_some()), "{change}");
+    }
+}
+
 const SUBSCRIBE: &str = "<presence type='subscribe' to='juliet@localhost'/>";
 
 fn take_requests(client: &mut Client) -> usize {
