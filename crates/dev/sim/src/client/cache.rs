@@ -55,6 +55,10 @@ impl Cache {
         };
 
         let view = self.views.entry(subject).or_default();
+        // XEP-0191 §3.5: a push without items clears the blocklist.
+        if payload.name == "unblock" && xml::items(payload).next().is_none() {
+            view.clear();
+        }
         for item in xml::items(payload) {
             let (key, value) = xml::parse_entry(item);
             if payload.name == "unblock" || item.get("subscription") == Some("remove") {
