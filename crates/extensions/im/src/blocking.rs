@@ -130,8 +130,13 @@ impl Feature for Blocking {
 
     async fn fill_gap(&self, _cx: &Context, session: &Arc<Session>, gap: &Gap) {
         let account = &session.account;
-        let (Gap::BlocklistItem(jid), Some(profile)) = (gap, account.loaded_profile()) else {
+        let Some(profile) = account.loaded_profile() else {
             return;
+        };
+        let jid = match gap {
+            Gap::BlocklistSince(_) => return push_whole_list(session, profile).await,
+            Gap::BlocklistItem(jid) => jid,
+            _ => return,
         };
         let _push_lock = account.roster_push_lock().await;
         let name = if profile.blocked().contains(jid) {
@@ -362,6 +367,19 @@ async fn push_differences(cx: &Context, account: &Account, before: &Profile) {
         if !jids.is_empty() {
             push_to_local(cx, account, &change_push(account, name, &jids));
         }
+    }
+}
+
+/// Replaces a session's copy of the blocklist. The database keeps no history from which to derive the difference.
+async fn push_whole_list(session: &Session, profile: &Profile) {
+    let account = &session.account;
+    let _push_lock = account.roster_push_lock().await;
+    let blocked = profile.blocked();
+    let jids: BTreeSet<&str> = blocked.addresses().collect();
+
+    push_to_session(session, &change_push(account, "unblock", std::iter::empty::<&str>()));
+    if !jids.is_empty() {
+        push_to_session(session, &change_push(account, "block", &jids));
     }
 }
 

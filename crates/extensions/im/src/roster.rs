@@ -90,11 +90,14 @@ impl Feature for Roster {
         push::item_jids(notice).into_iter().map(Gap::RosterItem).collect()
     }
 
-    async fn fill_gap(&self, _cx: &Context, session: &Arc<Session>, gap: &Gap) {
-        if let Gap::RosterItem(jid) = gap
-            && session.is_interested()
-        {
-            push_order::push_again(session, jid).await;
+    async fn fill_gap(&self, cx: &Context, session: &Arc<Session>, gap: &Gap) {
+        if !session.is_interested() {
+            return;
+        }
+        match gap {
+            Gap::RosterSince(version) => push_order::schedule_changes_since(cx, session, *version).await,
+            Gap::RosterItem(jid) => push_order::push_again(session, jid).await,
+            _ => {}
         }
     }
 

@@ -184,6 +184,29 @@ fn current_item(cx: &Context, account: &Account, announced: &Element, version: i
     item_or_removal(account, jid, item)
 }
 
+/// Records a gap for each item that has changed since `version`, or for every item if that history is unavailable.
+pub(crate) async fn schedule_changes_since(cx: &Context, session: &Session, version: i64) {
+    let account = &session.account;
+    let mut gaps = Vec::new();
+    match cx.storage().roster().changes_since(account.id, version).await {
+        Ok(RosterDelta::Changes(changes)) => {
+            for (_, change) in changes {
+                gaps.push(Gap::RosterItem(match change {
+                    RosterChange::Put(item) => item.jid,
+                    RosterChange::Removed(jid) => jid,
+                }));
+            }
+        }
+        Err(error) if error.is_transient() => gaps.push(Gap::RosterSince(version)),
+        Ok(RosterDelta::Full) | Err(_) => {
+            if let Some(contacts) = account.loaded_profile().map(Profile::contacts) {
+                gaps.extend(contacts.iter().map(|(jid, _)| Gap::RosterItem(jid.to_string())));
+            }
+        }
+    }
+    cx.resync().gaps.add(&session.jid, account.id, gaps);
+}
+
 /// Pushes the cached item for `jid` to a session that may have missed a change to it.
 pub(crate) async fn push_again(session: &Session, jid: &str) {
     let account = &session.account;

@@ -26,7 +26,9 @@ pub(super) async fn fill(cx: &Context, session: &Session, gap: &Gap) {
         | Gap::Probe(jid)
         | Gap::Hide(jid)
         | Gap::Viewer(jid) => jid,
-        Gap::RosterItem(_)
+        Gap::RosterSince(_)
+        | Gap::BlocklistSince(_)
+        | Gap::RosterItem(_)
         | Gap::BlocklistItem(_)
         | Gap::SubscriptionRequest(_)
         | Gap::AvatarHash

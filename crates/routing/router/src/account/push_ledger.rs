@@ -6,14 +6,15 @@
 //! 2. A push settles the entry.
 //! 3. A resync pushes the entries that are still pending, because their notifications were lost.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, hash::Hasher, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
 use protocol::Jid;
+use siphasher::sip::SipHasher13;
 use storage::RosterItem;
 use tokio::time::Instant;
 
-use super::{BlockedJids, Contacts, Profile};
+use super::{Account, BlockedJids, Contacts, Profile};
 use crate::Gap;
 
 /// How long a settled entry is kept, in case its push is lost in a session transfer.
@@ -151,6 +152,38 @@ impl PushLedger {
                 .or_insert_with(|| (State::Pushed, Instant::now()));
         }
     }
+}
+
+impl Account {
+    /// Returns the cached roster's version and a digest of the blocklist as this node's sessions know it, in the form of
+    /// the gaps that cover all later changes. Returns nothing if the profile is not loaded.
+    pub(crate) fn list_versions(&self) -> Vec<Gap> {
+        let Some(profile) = self.loaded_profile() else {
+            return Vec::new();
+        };
+        let entries = self.push_ledger.0.lock();
+        let blocked = profile.blocked();
+
+        let mut digest = blocked.addresses().fold(0, |digest, jid| digest ^ hash(jid));
+        for (entry, (state, _)) in &entries.0 {
+            if let (Gap::BlocklistItem(jid), State::Blocked(is_blocked)) = (entry, state)
+                && blocked.contains(jid) != *is_blocked
+            {
+                digest ^= hash(jid);
+            }
+        }
+        vec![
+            Gap::RosterSince(profile.contacts().version()),
+            Gap::BlocklistSince(digest),
+        ]
+    }
+}
+
+/// Hashes a blocklist entry, consistently across nodes.
+fn hash(jid: &str) -> u64 {
+    let mut hasher = SipHasher13::new();
+    hasher.write(jid.as_bytes());
+    hasher.finish()
 }
 
 impl Entries {

@@ -121,6 +121,8 @@ pub struct TransferredSession {
     pub(crate) snapshot: SessionSnapshot,
     /// The session's [`Viewers`](crate::Viewers).
     pub(crate) viewers: Vec<u64>,
+    /// The old node's [versions](crate::Account::list_versions) of the roster and blocklist.
+    pub(crate) list_versions: Vec<crate::Gap>,
     /// The roster and blocklist entries that have changed recently.
     pub(crate) recent_changes: Vec<crate::Gap>,
     /// Whether the old node may still have had to repair the session's state.

@@ -137,6 +137,7 @@ impl SessionTransfers {
             entry,
             snapshot,
             viewers,
+            mut list_versions,
             recent_changes,
             has_recent_fault,
             is_replay_due,
@@ -199,6 +200,14 @@ impl SessionTransfers {
                 let cx = router.context();
                 for feature in self.features.iter() {
                     feature.session_moved(&cx, &session).await;
+                }
+
+                // This node only pushes the changes that it applies from here on, and the old node may never report
+                // earlier ones.
+                let current = account.list_versions();
+                list_versions.retain(|version| !current.contains(version));
+                if !list_versions.is_empty() {
+                    self.resync.gaps.add(&session.jid, account.id, list_versions);
                 }
                 Ok((session, state))
             }

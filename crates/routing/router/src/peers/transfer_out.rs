@@ -234,6 +234,7 @@ impl SessionTransfers {
             entry: session.entry(),
             snapshot: session.snapshot(),
             viewers: session.viewers.export(),
+            list_versions: session.account.list_versions(),
             recent_changes: session.account.push_ledger.recent(),
             has_recent_fault,
             is_replay_due: !session.inbox.is_replay_complete(),

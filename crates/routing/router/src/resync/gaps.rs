@@ -40,6 +40,10 @@ const HANDOVER_BATCH: usize = 128;
 pub enum Gap {
     /// Anything, because the session moved between nodes during a fault.
     Unknown,
+    /// The roster items that have changed since this version.
+    RosterSince(i64),
+    /// The whole blocklist, unless it still has this digest.
+    BlocklistSince(u64),
     /// The roster item for this JID.
     RosterItem(String),
     /// Whether this JID is blocked.
@@ -254,6 +258,9 @@ impl Gaps {
         gaps.extend(widest);
 
         let is_loaded = session.account.profile(cx.storage()).await.is_ok();
+        let current = session.account.list_versions();
+        gaps.retain(|gap| !current.contains(gap));
+
         for gap in gaps {
             let has_room = session.inbox.queued_count() <= session.inbox.capacity() / 2;
             let queries = usize::from(gap.is_last_items());
