@@ -154,3 +154,27 @@ async fn unconfirmed_move_does_not_divert_messages_from_next_login() {
         assert_eq!(ids(&mut next), ["1"], "login on node {node}");
     }
 }
+
+#[tokio::test]
+async fn next_login_in_snapshot_retires_copy_of_unconfirmed_move() {
+    for is_clock_behind in [false, true] {
+        let (cluster, _romeo, juliet) = romeo_and_juliet(3).await;
+        let moved = cluster.resume_unsettled(&juliet, 2, 3).await;
+        cluster.cut(3, 2);
+
+        // A snapshot shows the next login on node 1, but not the removal of the moved session's entry.
+        let mut next_login = moved.session.entry();
+        next_login.node = 1;
+        if is_clock_behind {
+            next_login.bound_at -= Duration::from_secs(1);
+        } else {
+            next_login.bound_at += Duration::from_secs(1);
+        }
+        let old_node = &cluster.harness(2).router;
+        old_node.on_remote_session(next_login);
+
+        let copy = old_node.directory().find(&juliet.session.jid);
+        assert!(copy.is_none(), "clock behind: {is_clock_behind}");
+        juliet.session.ended().await;
+    }
+}
