@@ -234,8 +234,10 @@ impl Inbound {
             .and_then(|_| self.accounts.get_cached(entry.jid.bare_str()));
         let predecessor = self.directory.find(&entry.jid).map(|session| (session, entry.clone()));
         let old_entry = self.cluster_state.remote_sessions.put(entry);
-        if let Some((session, entry)) = predecessor {
-            self.transfers.outgoing.on_published(&session, &entry);
+        if let Some((session, entry)) = predecessor
+            && self.transfers.outgoing.on_published(&session, &entry)
+        {
+            self.transfers.on_entry_removed(&entry.jid);
         }
         if let (None, Some(account)) = (&old_entry, account)
             && account.has_left_rows()

@@ -54,6 +54,8 @@ pub(super) struct OutgoingTransfer {
     /// Whether the cluster's session directory has already reported the session on its new node. If so, the entry in
     /// that node's `SessionMoved` frame may be outdated and is not stored.
     is_successor_published: bool,
+    /// Whether this node has started to withdraw its own entry, whose absence then no longer proves a move.
+    is_withdrawing: bool,
     /// Set once the new node has assumed ownership.
     pub(super) moved_to: Option<TransferDestination>,
 }
@@ -85,19 +87,21 @@ impl OutgoingTransfers {
             .map(|transfer| transfer.session.clone())
     }
 
-    /// Records that the replicated directory places the full JID of a local session on a peer.
-    pub(super) fn on_published(&self, session: &Session, entry: &SessionEntry) {
+    /// Records that the replicated directory places the full JID of a local session on a peer. Returns `true` if that
+    /// shows the session to have moved and ended, which a node that catches up from a snapshot is not told directly.
+    pub(super) fn on_published(&self, session: &Session, entry: &SessionEntry) -> bool {
         let mut outgoing_transfers = self.by_generation.lock();
         let Some(transfer) = outgoing_transfers.get_mut(&session.generation) else {
-            return;
+            return false;
         };
         if entry.is_same_login(session) {
             transfer.is_successor_published |= transfer.to == entry.node;
-        } else if entry.bound_at > session.client.bound_at {
-            // A node that catches up from a snapshot can see the next login without having seen the session end.
-            transfer.is_successor_published = true;
-            session.close(transfer_failed());
+            return false;
         }
+
+        // The snapshot may also have hidden the move itself.
+        transfer.is_successor_published |= entry.bound_at > session.client.bound_at && !transfer.is_withdrawing;
+        transfer.is_successor_published
     }
 
     /// Stops waiting for nodes other than `live_nodes`, and returns those whose flush notices are still missing.
@@ -254,6 +258,7 @@ impl SessionTransfers {
             undelivered,
             flushed: HashSet::new(),
             is_successor_published: false,
+            is_withdrawing: false,
             moved_to: None,
         };
         self.outgoing.by_generation.lock().insert(session.generation, transfer);
@@ -270,8 +275,9 @@ impl SessionTransfers {
         let closed = async { while let InboxEvent::Stanzas = poll_fn(|cx| session.inbox.poll_signals(cx)).await {} };
         // A close request and a timeout are handled alike.
         let _ = tokio::time::timeout(TAKEOVER_TIMEOUT, closed).await;
-        if self.outgoing.session(&session.jid, session.generation).is_none() {
-            return;
+        match self.outgoing.by_generation.lock().get_mut(&session.generation) {
+            Some(transfer) => transfer.is_withdrawing = true,
+            None => return,
         }
         if !session.has_moved() {
             // This races with the new node's compare-and-set, which fails if the withdrawal comes first.
@@ -372,11 +378,12 @@ impl SessionTransfers {
         };
 
         // Add the new entry before removing the local session, so that a lookup always finds one of them.
+        // The entry of a later login must stay.
         let is_known = self
             .cluster_state
             .remote_sessions
             .find(&entry.jid)
-            .is_some_and(|existing| existing.is_same(&entry));
+            .is_some_and(|existing| existing.is_same(&entry) || existing.bound_at > entry.bound_at);
         if !is_known && !is_published {
             // The frame does not carry this flag.
             let is_invisible = session.is_invisible();
