@@ -5,7 +5,7 @@ use std::sync::{
     atomic::{AtomicUsize, Ordering},
 };
 
-use muc::Settings;
+use muc::{ArchivedRoom, RoomArchive, Settings};
 use protocol::{Child, Condition, Element, IqType, Jid, Kind, Stanza, StanzaError, ns, xep::forward};
 use router::{Context, ResponsePermit, RoutingState, Service, async_trait};
 use testkit::{test_rooms::RoomHarness, test_router::Client};
@@ -369,6 +369,45 @@ async fn flood_from_one_domain_is_limited_to_its_archive_quota() {
     }
     let (messages, _) = send_query(&mut crone, "set", &query(&[])).await;
     assert_eq!(bodies(&messages), ["friend", "new", "b", "c"]);
+}
+
+/// An archive that responds only when told to.
+#[derive(Default)]
+struct StalledArchive {
+    started: Notify,
+    may_respond: Notify,
+}
+
+#[async_trait]
+impl RoomArchive for StalledArchive {
+    fn features(&self) -> &'static [&'static str] {
+        &[]
+    }
+
+    async fn handle_query(&self, cx: &Context, _room: ArchivedRoom, query: Stanza) {
+        self.started.notify_one();
+        self.may_respond.notified().await;
+        cx.send(query.result(None)).await;
+    }
+}
+
+/// A client that resumes on another node resends only unacknowledged stanzas, and the old node may not live to respond.
+#[tokio::test]
+async fn query_is_not_acknowledged_before_its_response() {
+    let archive = Arc::new(StalledArchive::default());
+    let room_archive: Arc<dyn RoomArchive> = archive.clone();
+    let server = RoomHarness::with_archive(Settings::default(), Some(room_archive)).await;
+    let mut crone = server.owner(CRONE, FIRST).await.with_acknowledgements();
+
+    let request = format!("<iq type='set' id='q' to='{ROOM}'>{}</iq>", query(&[]));
+    crone.sends_without_waiting(&request).await;
+    archive.started.notified().await;
+    crone.session.stanzas_handled().await;
+    assert_eq!(crone.handled(), 0);
+
+    archive.may_respond.notify_one();
+    crone.session.pending_acks.all_settled().await;
+    assert_eq!(crone.next_stanza().expect("a response").kind, Kind::Iq(IqType::Result));
 }
 
 testkit::across_nodes![
