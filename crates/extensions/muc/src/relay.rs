@@ -615,9 +615,16 @@ impl Relay {
                 && update.acked_up_to == Some(acked.request.request_id.number)
             {
                 let query = query_archive(&self.cx, &self.shared, &self.room, grant, &acked.request.stanza);
-                self.cx.spawn(query);
-            }
-            if let Some(ack_guard) = acked.ack_guard {
+                // Withhold the ack until the response is queued. A client that resumes on another node before then
+                // resends the query, and so does not depend on this node's survival.
+                let ack_guard = acked.ack_guard;
+                self.cx.spawn(async move {
+                    query.await;
+                    if let Some(ack_guard) = ack_guard {
+                        ack_guard.settle();
+                    }
+                });
+            } else if let Some(ack_guard) = acked.ack_guard {
                 ack_guard.settle();
             }
         }
