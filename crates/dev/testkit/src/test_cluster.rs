@@ -14,6 +14,7 @@ use fake_network::Endpoint;
 pub(crate) use fake_network::FakeNetwork;
 use router::{Router, SessionEntry};
 use sqlx::{Connection as _, Executor as _, SqliteConnection};
+use storage::{GroupId, ListedMember, Takeover, TakeoverReason};
 use tempfile::TempDir;
 use tokio::sync::watch;
 
@@ -128,6 +129,30 @@ impl ClusterHarness {
             .leave(Arc::new(router::Standalone::default()))
             .await;
         self.remove_node(node).await;
+    }
+
+    /// Disables clustering on a node that owns no room, before its peers notice.
+    pub async fn leave_unnoticed(&self, node: u64) {
+        self.rooms.dissolve();
+        let standalone = Arc::new(router::Standalone::default());
+        self.harness(node).router.leave(standalone).await;
+    }
+
+    /// Lists a node in the cluster row, which is otherwise empty, until the test releases the returned group.
+    ///
+    /// # Panics
+    /// If the row cannot be written, or already lists a member.
+    pub async fn list_member(&self, node: u64) -> GroupId {
+        let storage = self.harness(node).router.storage();
+        let takeover = Takeover {
+            me: ListedMember { id: node, server: 1 },
+            new_group: 7,
+            lease_millis: 1000,
+            reason: TakeoverReason::Released,
+        };
+        let row = storage.cluster().read().await.expect("the cluster row is readable");
+        let group = storage.cluster().take_over(&row, &takeover).await;
+        group.expect("the database is up").expect("the lease is free")
     }
 
     /// Makes a node's peers declare it dead. The node does not find out until it rejoins.

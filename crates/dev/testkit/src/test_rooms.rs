@@ -172,7 +172,8 @@ async fn serve(
 
     let router = &harness.router;
     let ownership = TestOwnership {
-        table: table.clone(),
+        shared: table.clone(),
+        private: RoomTable::default(),
         router: Arc::downgrade(router),
     };
     let rooms = Rooms::new(router.storage(), Arc::clone(settings), Arc::new(ownership)).await;
@@ -244,11 +245,17 @@ struct Table {
     last_claim: u64,
     /// Nodes that were declared dead.
     dead_nodes: HashSet<u64>,
+    /// Whether standalone nodes ignore this table, as they do outside of tests.
+    is_dissolving: bool,
 }
 
 impl RoomTable {
     pub(crate) fn add_node(&self, node: u64) {
         self.0.lock().dead_nodes.remove(&node);
+    }
+
+    pub(crate) fn dissolve(&self) {
+        self.0.lock().is_dissolving = true;
     }
 
     pub(crate) fn remove_node(&self, node: u64) {
@@ -260,14 +267,28 @@ impl RoomTable {
 
 /// One node's view of room ownership.
 struct TestOwnership {
-    table: RoomTable,
+    shared: RoomTable,
+    /// Takes over once this node has left a dissolving cluster.
+    private: RoomTable,
     router: Weak<Router>,
+}
+
+impl TestOwnership {
+    fn table(&self) -> &RoomTable {
+        let is_dissolving = self.shared.0.lock().is_dissolving;
+        let is_standalone = |router: Arc<Router>| router.context().is_standalone();
+        if is_dissolving && self.router.upgrade().is_some_and(is_standalone) {
+            &self.private
+        } else {
+            &self.shared
+        }
+    }
 }
 
 #[async_trait]
 impl Ownership for TestOwnership {
     fn owner(&self, room: &str) -> Option<u64> {
-        self.table.0.lock().claims.get(room).map(|(node, _)| *node)
+        self.table().0.lock().claims.get(room).map(|(node, _)| *node)
     }
 
     async fn claim(&self, room: &str) -> RoomClaimOutcome {
@@ -275,7 +296,8 @@ impl Ownership for TestOwnership {
             return RoomClaimOutcome::Undecided;
         };
         let node = router.context().node();
-        let mut table = self.table.0.lock();
+        let handle = self.table();
+        let mut table = handle.0.lock();
         if table.dead_nodes.contains(&node) || !router.is_active() {
             return RoomClaimOutcome::Undecided;
         }
@@ -288,7 +310,7 @@ impl Ownership for TestOwnership {
         let claim = (node, table.last_claim);
         table.claims.insert(room.to_owned(), claim);
         RoomClaimOutcome::Acquired(Box::new(TestClaim {
-            table: self.table.clone(),
+            table: handle.clone(),
             router: self.router.clone(),
             room: room.to_owned(),
             claim,

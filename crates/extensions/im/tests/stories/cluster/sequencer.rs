@@ -1,13 +1,12 @@
 //! An account's messages have one order, without gaps or duplicates, even if its sequencer changes or fails.
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
 use im::{OfflinePolicy, Settings};
 use protocol::{
     Condition, StanzaError, ns,
     xep::carbons::{Carbon, unwrap_carbon},
 };
-use storage::{ListedMember, Takeover, TakeoverReason};
 use testkit::{test_cluster::ClusterHarness, test_router::Client};
 use tokio::time::timeout;
 
@@ -163,22 +162,13 @@ async fn submission_in_transit_is_stored_once_when_clustering_is_disabled() {
     let mut romeo = romeo(&cluster).await;
 
     let storage = cluster.harness(3).router.storage();
-    let takeover = Takeover {
-        me: ListedMember { id: 3, server: 3 },
-        new_group: 7,
-        lease_millis: 1000,
-        reason: TakeoverReason::Released,
-    };
-    let row = storage.cluster().read().await.expect("the cluster row is readable");
-    let group = storage.cluster().take_over(&row, &takeover).await;
-    let group = group.expect("the database is up").expect("the lease is free");
+    let group = cluster.list_member(3).await;
 
     cluster.cut(1, 3);
     romeo.sends(&chat(JULIET, 1)).await;
     cluster.settle().await;
     // The origin leaves first, and its submission arrives before the sequencer notices.
-    let standalone = Arc::new(router::Standalone::default());
-    cluster.harness(1).router.leave(standalone).await;
+    cluster.leave_unnoticed(1).await;
     let _ = timeout(SETTLE_TIMEOUT, cluster.settle()).await;
     cluster.heal(1, 3);
     assert_eq!(wait_for_messages(&cluster, &mut phone, 1).await, ["1"]);
