@@ -1,17 +1,43 @@
 //! Ordering of messages and joins across nodes, and the cluster traffic per message.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, time::Duration};
 
 use protocol::{Child, ns};
 use storage::{ArchiveFilter, PageEnd};
-use testkit::{test_rooms::join, test_router::Client};
+use testkit::{test_cluster::ClusterHarness, test_rooms::join, test_router::Client};
+use tokio::time::timeout;
 
 use crate::cluster::support::{Coven, ROOM, full_jid, join_on_node, message};
+
+/// Turns a hang into a failure.
+const DEADLINE: Duration = Duration::from_secs(30);
+/// Limits each wait for the cluster, which never settles while a node waits for its former peers.
+const SETTLE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Drains the client's stanzas and returns their bodies.
 fn bodies(client: &mut Client) -> Vec<String> {
     let received = std::iter::from_fn(|| client.next_stanza());
     received
+        .filter_map(|stanza| stanza.find("body", "jabber:client").map(Child::text))
+        .collect()
+}
+
+/// Returns the bodies in the room's archive.
+async fn archive(cluster: &ClusterHarness) -> Vec<String> {
+    let storage = cluster.harness(2).router.storage();
+    let host = cluster.harness(2).router.hosts().id("localhost").expect("host exists");
+    let room = storage
+        .rooms()
+        .find(host, ROOM.split('@').next().unwrap_or_default())
+        .await;
+    let room = room.expect("query succeeds").expect("the room is stored");
+    let rows = storage
+        .log()
+        .archived_messages(room.id.into(), &ArchiveFilter::default(), PageEnd::Newest, 100)
+        .await
+        .expect("query succeeds");
+    let archived = rows.iter().filter_map(muc::archived_message);
+    archived
         .filter_map(|stanza| stanza.find("body", "jabber:client").map(Child::text))
         .collect()
 }
@@ -35,23 +61,42 @@ async fn all_occupants_see_messages_in_archive_order() {
     assert_eq!(seen[0].iter().collect::<BTreeSet<_>>().len(), 30);
     assert!(seen.iter().all(|order| *order == seen[0]), "{seen:#?}");
 
-    let storage = cluster.harness(2).router.storage();
-    let host = cluster.harness(2).router.hosts().id("localhost").expect("host exists");
-    let room = storage
-        .rooms()
-        .find(host, ROOM.split('@').next().unwrap_or_default())
-        .await;
-    let room = room.expect("query succeeds").expect("the room is stored");
-    let rows = storage
-        .log()
-        .archived_messages(room.id.into(), &ArchiveFilter::default(), PageEnd::Newest, 100)
-        .await
-        .expect("query succeeds");
-    let archived = rows.iter().filter_map(muc::archived_message);
-    let archived: Vec<String> = archived
-        .filter_map(|stanza| stanza.find("body", "jabber:client").map(Child::text))
-        .collect();
-    assert_eq!(archived, seen[0]);
+    assert_eq!(archive(&cluster).await, seen[0]);
+}
+
+#[tokio::test]
+async fn message_in_transit_is_stored_and_reflected_once_when_clustering_is_disabled() {
+    let Coven {
+        cluster,
+        mut alice,
+        bob,
+        ..
+    } = Coven::open().await;
+    let mut bob = bob.with_acknowledgements();
+    let group = cluster.list_member(1).await;
+
+    cluster.cut(1, 2);
+    cluster.cut(2, 1);
+    bob.sends(&message("hi")).await;
+    cluster.settle().await;
+    // The sender's node leaves first and starts the room itself. Its request arrives before the owner notices.
+    cluster.leave_unnoticed(2).await;
+    let _ = timeout(SETTLE_TIMEOUT, cluster.settle()).await;
+    cluster.heal(2, 1);
+    let arrival = async {
+        while bodies(&mut alice).is_empty() {
+            let _ = timeout(SETTLE_TIMEOUT, cluster.settle()).await;
+        }
+    };
+    timeout(DEADLINE, arrival).await.expect("the owner stores the message");
+
+    let storage = cluster.harness(1).router.storage();
+    assert!(storage.cluster().release(group, 1).await.expect("the database is up"));
+    cluster.settle().await;
+
+    assert_eq!(archive(&cluster).await, ["hi"]);
+    assert_eq!(bob.handled(), 1);
+    assert_eq!(bodies(&mut bob), ["hi"]);
 }
 
 #[tokio::test]
