@@ -358,6 +358,17 @@ impl Context {
         self.router.cluster_state().is_standalone()
     }
 
+    /// Returns whether this node is standalone because clustering was disabled while it had peers.
+    #[must_use]
+    pub fn has_former_peers(&self) -> bool {
+        self.router.sequencer.has_former_peers()
+    }
+
+    /// Waits, for a limited time, until those peers have left too and their fences are queued.
+    pub async fn wait_for_former_peers(&self) {
+        self.router.sequencer.wait_for_dissolution().await;
+    }
+
     /// Returns the node that owns the session with this full JID.
     #[must_use]
     pub fn session_node(&self, full_jid: &Jid) -> Option<u64> {

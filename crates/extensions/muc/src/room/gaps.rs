@@ -28,9 +28,11 @@ impl Room {
     /// this first waits for pending fences, so no more can follow.
     pub(super) async fn load_archive_tail(&mut self) -> Result<(), StorageError> {
         let Some(room_id) = self.room_id else { return Ok(()) };
-        if self.cx.is_standalone() {
+        if self.cx.is_standalone() && !self.cx.has_former_peers() {
             return Ok(());
         }
+        // If clustering has just been disabled, the previous owner may not have noticed, and is not fenced yet.
+        self.cx.wait_for_former_peers().await;
 
         let filter = ArchiveFilter {
             after: Some(self.last_message),

@@ -1,4 +1,4 @@
-//! Holds up duplicate lookups while the cluster dissolves, after clustering has been disabled.
+//! Holds up duplicate lookups and room takeovers while the cluster dissolves, after clustering has been disabled.
 //!
 //! **Invariant:** a lookup does not start while a former peer may still commit the original, up to [`TIMEOUT`].
 //!

@@ -389,7 +389,7 @@ impl Sequencer {
     }
 
     /// Waits until former peers can no longer store a message that a lookup would miss.
-    async fn wait_for_dissolution(&self) {
+    pub(crate) async fn wait_for_dissolution(&self) {
         let is_pending = || {
             self.state
                 .lock()
@@ -400,6 +400,11 @@ impl Sequencer {
         while is_pending() {
             sleep(FLUSH_POLL_INTERVAL).await;
         }
+    }
+
+    /// Returns whether this node is standalone because clustering was disabled while it had peers.
+    pub(crate) fn has_former_peers(&self) -> bool {
+        self.state.lock().dissolution.is_some()
     }
 
     /// Stops submitting the messages that their senders will resend, for good. A standalone node stores them instead.
