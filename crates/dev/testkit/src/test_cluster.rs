@@ -268,19 +268,35 @@ impl ClusterHarness {
     /// # Panics
     /// Panics if the schema cannot be changed.
     pub async fn without_profiles(&self, work: impl Future<Output = ()>) {
+        self.without_table(
+            "ALTER TABLE blocked RENAME TO hidden",
+            "ALTER TABLE hidden RENAME TO blocked",
+            work,
+        )
+        .await;
+    }
+
+    /// Runs `work` while no node can read the cluster row.
+    ///
+    /// # Panics
+    /// Panics if the schema cannot be changed.
+    pub async fn without_cluster_row(&self, work: impl Future<Output = ()>) {
+        self.without_table(
+            "ALTER TABLE cluster RENAME TO hidden",
+            "ALTER TABLE hidden RENAME TO cluster",
+            work,
+        )
+        .await;
+    }
+
+    async fn without_table(&self, hide: &'static str, restore: &'static str, work: impl Future<Output = ()>) {
         let url = database_url(self.dir.path());
         let mut connection = SqliteConnection::connect(&url)
             .await
             .expect("failed to open the database");
-        connection
-            .execute("ALTER TABLE blocked RENAME TO hidden")
-            .await
-            .expect("failed to hide the table");
+        connection.execute(hide).await.expect("failed to hide the table");
         work.await;
-        connection
-            .execute("ALTER TABLE hidden RENAME TO blocked")
-            .await
-            .expect("failed to restore the table");
+        connection.execute(restore).await.expect("failed to restore the table");
     }
 
     /// Sets the flow control window, which is the maximum number of queued frames per link, or removes it with `None`.

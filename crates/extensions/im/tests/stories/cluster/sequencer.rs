@@ -8,7 +8,7 @@ use protocol::{
     xep::carbons::{Carbon, unwrap_carbon},
 };
 use testkit::{test_cluster::ClusterHarness, test_router::Client};
-use tokio::time::timeout;
+use tokio::time::{self, timeout};
 
 use crate::cluster::offline::{pin_sequencer, romeo, romeo_and_juliet};
 
@@ -173,6 +173,41 @@ async fn submission_in_transit_is_stored_once_when_clustering_is_disabled() {
     cluster.heal(1, 3);
     assert_eq!(wait_for_messages(&cluster, &mut phone, 1).await, ["1"]);
 
+    storage.log().flush().await.expect("the log flushes");
+    assert!(storage.cluster().release(group, 3).await.expect("the database is up"));
+    cluster.settle().await;
+    cluster.leave(1).await;
+    cluster.settle().await;
+
+    assert_eq!(romeo.handled(), 1);
+    assert_eq!(archive(&mut phone).await, ["1"]);
+}
+
+#[tokio::test]
+async fn submission_in_transit_is_stored_once_if_the_database_fails_while_clustering_is_disabled() {
+    let cluster = ClusterHarness::open(3).await;
+    pin_sequencer(&cluster, 3).await;
+    let mut phone = device(&cluster, 2, "phone").await;
+    let mut romeo = romeo(&cluster).await;
+    let group = cluster.list_member(3).await;
+
+    cluster.cut(1, 3);
+    romeo.sends(&chat(JULIET, 1)).await;
+    cluster.settle().await;
+    // The outage outlasts the wait for a failed member, and the origin is the first to reach the database again.
+    let outage = Box::pin(async {
+        cluster.leave_unnoticed(1).await;
+        let _ = timeout(SETTLE_TIMEOUT, cluster.settle()).await;
+        time::pause();
+        time::advance(Duration::from_secs(8)).await;
+        time::resume();
+    });
+    cluster.without_cluster_row(outage).await;
+    let _ = timeout(SETTLE_TIMEOUT, cluster.settle()).await;
+    cluster.heal(1, 3);
+    assert_eq!(wait_for_messages(&cluster, &mut phone, 1).await, ["1"]);
+
+    let storage = cluster.harness(3).router.storage();
     storage.log().flush().await.expect("the log flushes");
     assert!(storage.cluster().release(group, 3).await.expect("the database is up"));
     cluster.settle().await;
