@@ -364,7 +364,7 @@ impl Context {
         self.router.sequencer.has_former_peers()
     }
 
-    /// Waits, for a limited time, until those peers have left too and their fences are queued.
+    /// Waits until those peers have left too and their fences are queued. Gives up after 7 seconds of database uptime.
     pub async fn wait_for_former_peers(&self) {
         self.router.sequencer.wait_for_dissolution().await;
     }

@@ -12,10 +12,11 @@ use std::{collections::BTreeSet, time::Duration};
 use storage::Storage;
 use tokio::{
     task::JoinHandle,
-    time::{sleep, timeout},
+    time::{Instant, sleep},
 };
 
-/// Bounds the wait for a member that fails instead of leaving.
+/// Bounds the wait for a member that fails instead of leaving. It starts over after a database outage, because members
+/// keep their queued rows through one.
 const TIMEOUT: Duration = Duration::from_secs(7);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -25,7 +26,7 @@ pub(super) struct Dissolution(JoinHandle<()>);
 impl Dissolution {
     pub(super) fn start(storage: Storage, former_peers: BTreeSet<u64>) -> Self {
         Self(tokio::spawn(async move {
-            if timeout(TIMEOUT, wait_until_empty(&storage)).await.is_ok() {
+            if wait_until_empty(&storage).await {
                 for node in former_peers {
                     storage.log().fence(node);
                 }
@@ -44,8 +45,19 @@ impl Drop for Dissolution {
     }
 }
 
-async fn wait_until_empty(storage: &Storage) {
-    while !storage.cluster().read().await.is_ok_and(|row| row.members.is_empty()) {
+/// Returns `false` if a member is still listed after [`TIMEOUT`].
+async fn wait_until_empty(storage: &Storage) -> bool {
+    let mut readable_since = None;
+    loop {
+        match storage.cluster().read().await {
+            Ok(row) if row.members.is_empty() => return true,
+            Ok(_) => {
+                if readable_since.get_or_insert_with(Instant::now).elapsed() >= TIMEOUT {
+                    return false;
+                }
+            }
+            Err(_) => readable_since = None,
+        }
         sleep(POLL_INTERVAL).await;
     }
 }
