@@ -1,6 +1,6 @@
 //! An expelled node rejoins with an occupant whose place in the room has changed in the meantime.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use router::Service;
 use testkit::test_router::Client;
@@ -112,6 +112,46 @@ async fn occupant_is_not_restored_after_missed_kick_demotion_or_ban() {
         cluster.settle().await;
         bob.receives_nothing();
     }
+}
+
+#[tokio::test]
+async fn removal_of_abandoned_session_does_not_follow_the_join_of_its_successor() {
+    let Coven {
+        cluster,
+        mut bob,
+        carol,
+        ..
+    } = Coven::open().await;
+    // This session keeps the account on node 2, so that the login does not wait for a cut link.
+    let _other_device = cluster.harness(2).client("carol@localhost/b").await;
+    let router = &cluster.harness(3).router;
+    let previous = Arc::clone(&carol.session);
+
+    // The session ends without a departure, so it stays in its relay's record.
+    cluster.kill(3).await;
+    router.membership().abandon_sessions();
+    carol.leaves().await;
+    previous.ended().await;
+    cluster.settle().await;
+
+    // The room answers that record with a removal, which is delayed.
+    cluster.join_router(4, router).await;
+    cluster.cut(1, 4);
+    cluster.settle().await;
+    let mut successor = join_as_successor(&cluster, 2, &previous).await;
+    cluster.heal(1, 4);
+    cluster.settle().await;
+
+    let self_presence: Vec<String> = std::iter::from_fn(|| successor.next_stanza())
+        .map(|stanza| stanza.to_xml())
+        .filter(|xml| xml.contains("code='110'"))
+        .collect();
+    let latest = self_presence.last().expect("the join is answered");
+    assert!(!latest.contains("type='unavailable'"), "{self_presence:?}");
+
+    bob.sends(&message("hi")).await;
+    cluster.settle().await;
+    successor.receives(&delivered("bob", "carol", "hi"));
 }
 
 /// Drains a client's stanzas and counts the notices of its own removal with status 333.
