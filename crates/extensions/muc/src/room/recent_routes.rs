@@ -14,6 +14,7 @@ use tokio::time::Instant;
 use super::Room;
 use crate::{
     durable_occupancy::is_remote,
+    record::Record,
     state::RoomState,
     wire::{MoveCause, Payload, SessionMove},
 };
@@ -76,6 +77,18 @@ impl Room {
                 if node != Some(session.node) && !is_remote(&self.cx, &session.jid) {
                     self.recent_routes.record(&session.jid, node.unwrap_or(session.node));
                 }
+            }
+        }
+    }
+
+    /// Records the sessions in a node's `record` that are no longer in the room, and are about to be told so through it.
+    pub(super) fn record_removal_routes(&mut self, node: u64, record: &Record) {
+        for session in record.sessions.keys() {
+            let is_removed = self.state.occupants.by_session(session).is_none() && !is_remote(&self.cx, session);
+            // A join waits for only one relay, so keep that of a later visit.
+            let last_node = self.recent_routes.last_node(session);
+            if is_removed && last_node.is_none_or(|last_node| !self.is_alive(last_node)) {
+                self.recent_routes.record(session, node);
             }
         }
     }

@@ -292,6 +292,7 @@ impl Room {
             }
         }
 
+        self.record_removal_routes(node, record);
         let notifications = catch_up_notifications(&self.state, node, record, &older_messages.messages);
         let deliveries = notifications
             .into_iter()
