@@ -489,6 +489,73 @@ fn bounce_after_ack_requires_resend_fault_and_deleted_recipient() {
 }
 
 #[test]
+fn resend_after_bounce_must_be_stored_and_delivered_unless_it_bounces_too() {
+    let script = lost_resend(12)
+        .at(11, bounced("internal-server-error"))
+        .expect(&[LostMessage, MissedMessage]);
+    script
+        .clone()
+        .without(&Event::Acknowledged("a".into()))
+        .expect(&[Stall]);
+    script.at(12, bounced("internal-server-error")).expect(&[]);
+
+    Script::one_message(TO_BOB)
+        .fault(Fault::DatabaseFailover, 5, 19)
+        .at(8, sent("a", Alice, TO_BOB))
+        .at(9, bounced("internal-server-error"))
+        .expect(&[]);
+}
+
+#[test]
+fn queued_bounce_excuses_resend_only_if_it_could_be_its_own() {
+    for (resumption, error, expected) in [
+        (30, "internal-server-error", &[LostMessage, MissedMessage][..]),
+        (30, "resource-constraint: queue is full", &[LostMessage, MissedMessage]),
+        (30, "not-acceptable", &[]),
+        (24, "internal-server-error", &[]),
+    ] {
+        lost_resend(resumption).at(resumption, bounced(error)).expect(expected);
+    }
+}
+
+#[test]
+fn bounce_after_ack_excuses_resend_only_if_resumption_acknowledged_it() {
+    let late = lost_resend(12).at(16, bounced("not-acceptable"));
+    late.clone().expect(&[LostMessage, MissedMessage]);
+    late.clone()
+        .at(14, Event::WentOffline(desktop(Alice)))
+        .at(15, Event::Resumed(desktop(Alice), 1))
+        .expect(&[LostMessage, MissedMessage]);
+    late.at(12, Event::WentOffline(desktop(Alice)))
+        .at(13, Event::Resumed(desktop(Alice), 1))
+        .expect(&[]);
+}
+
+#[test]
+fn bounce_stands_if_round_ends_before_resend() {
+    lost_resend(30)
+        .at(11, bounced("internal-server-error"))
+        .at(25, Event::Checkpoint)
+        .expect(&[]);
+}
+
+/// Creates a script in which Alice sends `a` during a fault and resends it when she resumes. The server acknowledges
+/// it a second later, but neither stores nor delivers it.
+fn lost_resend(resumption: u64) -> Script {
+    Script::default()
+        .fault(Fault::DatabaseFailover, 9, 19)
+        .at(22, Event::Recovered)
+        .at(10, sent("a", Alice, TO_BOB))
+        .at(resumption, sent("a", Alice, TO_BOB))
+        .at(resumption, Event::Resumed(desktop(Alice), 1))
+        .at(resumption + 1, Event::Acknowledged("a".into()))
+}
+
+fn bounced(error: &str) -> Event {
+    Event::Bounced("a".into(), error.into())
+}
+
+#[test]
 fn disconnect_requires_revocation_or_earlier_fault_on_its_node() {
     let script = Script::default().at(20, Event::Disconnected(phone(Dave), 1, "reset".into()));
     script.clone().revocation(Revocation::Lock(Dave), 19, 30).expect(&[]);
