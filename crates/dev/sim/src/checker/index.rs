@@ -48,8 +48,19 @@ pub(super) struct Message<'a> {
     pub(super) sent_at: Duration,
     pub(super) acknowledged_at: Option<Duration>,
     pub(super) is_resent: bool,
-    pub(super) is_bounced: bool,
+    /// Position of the latest transmission in the history.
+    last_transmission: usize,
+    /// Position of the ack in the history.
+    ack: Option<usize>,
+    bounces: Vec<Bounce>,
     pub(super) event_ids: BTreeSet<&'a str>,
+}
+
+struct Bounce {
+    /// Position in the history.
+    position: usize,
+    /// Whether the error reports a failure or an overload, as opposed to a refusal.
+    is_temporary: bool,
 }
 
 pub(super) struct Entry<'a> {
@@ -83,22 +94,31 @@ impl<'a> Index<'a> {
     fn add(&mut self, position: usize, at: Duration, event: &'a Event) -> Option<()> {
         match event {
             Event::Sent { message, from, to } => {
-                let entry = self
-                    .messages
-                    .entry(message)
-                    .and_modify(|message| message.is_resent = true);
+                let entry = self.messages.entry(message).and_modify(|message| {
+                    message.is_resent = true;
+                    message.last_transmission = position;
+                });
                 entry.or_insert(Message {
                     from: *from,
                     to: *to,
                     sent_at: at,
                     acknowledged_at: None,
                     is_resent: false,
-                    is_bounced: false,
+                    last_transmission: position,
+                    ack: None,
+                    bounces: Vec::new(),
                     event_ids: BTreeSet::new(),
                 });
             }
-            Event::Acknowledged(id) => self.messages.get_mut(id.as_str())?.acknowledged_at = Some(at),
-            Event::Bounced(id, _) => self.messages.get_mut(id.as_str())?.is_bounced = true,
+            Event::Acknowledged(id) => {
+                let message = self.messages.get_mut(id.as_str())?;
+                message.acknowledged_at = Some(at);
+                message.ack = Some(position);
+            }
+            Event::Bounced(id, error) => self.messages.get_mut(id.as_str())?.bounces.push(Bounce {
+                position,
+                is_temporary: error.starts_with("internal-server-error") || error.starts_with("resource-constraint"),
+            }),
             Event::Emitted { event_id, message } => {
                 self.messages.get_mut(message.as_str())?.event_ids.insert(event_id);
             }
@@ -315,6 +335,53 @@ impl<'a> Index<'a> {
             }
         }
         Some(start..period.restore_requested_at)
+    }
+
+    /// Returns whether a bounce may be the server's final answer to this message. The ack covers the latest
+    /// transmission, so the bounce of an earlier one does not count.
+    pub(super) fn may_be_bounced(&self, message: &Message<'_>) -> bool {
+        // A round does not wait for a bounced message, so a resend in a later round has no deadline to meet.
+        let resent_at = self.events[message.last_transmission].0;
+        if !message.is_resent || self.round_number(resent_at) != self.round_number(message.sent_at) {
+            return !message.bounces.is_empty();
+        }
+        message
+            .bounces
+            .iter()
+            .any(|bounce| self.may_reject_resend(message, bounce))
+    }
+
+    /// Returns whether the bounce may answer the latest transmission. All copies share an ID, so only timing can tell.
+    fn may_reject_resend(&self, message: &Message<'_>, bounce: &Bounce) -> bool {
+        if bounce.position < message.last_transmission {
+            return false;
+        }
+        // Only `<resumed/>` acknowledges a message ahead of its bounce.
+        if let Some(ack) = message.ack
+            && ack < bounce.position
+            && !self.is_resuming(message.from, ack)
+        {
+            return false;
+        }
+
+        // A temporary error needs a fault. A refusal can outlast one, for example if a room has removed the sender.
+        let resent_at = self.events[message.last_transmission].0;
+        let bounced_at = self.events[bounce.position].0;
+        !bounce.is_temporary
+            || !self.recent_faults(resent_at).is_empty()
+            || !self.faults(resent_at..bounced_at).is_empty()
+    }
+
+    /// Returns whether `device` is between connections at `position` in the history, and goes on to resume its stream.
+    fn is_resuming(&self, device: Device, position: usize) -> bool {
+        let next = self.events[position..].iter().find(|(_, event)| match event {
+            Event::Resumed(other, _)
+            | Event::LoggedIn(other, _)
+            | Event::WentOffline(other)
+            | Event::Disconnected(other, ..) => *other == device,
+            _ => false,
+        });
+        matches!(next, Some((_, Event::Resumed(..))))
     }
 
     /// Returns whether the server was entitled to reject this message. The sender may have missed the bounce.

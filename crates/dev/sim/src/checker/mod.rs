@@ -230,7 +230,7 @@ impl Checker<'_> {
         let index = self.index;
         for (id, message) in &index.messages {
             if message.acknowledged_at.is_none()
-                || message.is_bounced
+                || index.may_be_bounced(message)
                 || index.may_reject(message)
                 || index.may_be_lost(message)
             {
@@ -269,7 +269,7 @@ impl Checker<'_> {
     fn check_completeness(&mut self) {
         let index = self.index;
         for (&id, message) in &index.messages {
-            if message.is_bounced || index.may_reject(message) {
+            if index.may_be_bounced(message) || index.may_reject(message) {
                 continue;
             }
             let deadline = index.round(message.sent_at).end;
