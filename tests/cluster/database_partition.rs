@@ -1,6 +1,8 @@
-//! One node is partitioned from the database while its peers stay connected.
+//! Nodes are partitioned from the database while they can still reach each other.
 
-use anyhow::Result;
+use std::time::Duration;
+
+use anyhow::{Result, bail};
 use protocol::{Element, ns};
 use tests::support::monitoring::until_readiness;
 
@@ -11,6 +13,9 @@ use crate::{
     network_fleet::NAMES,
     user::{TestUser, all_exchange_messages, all_see_available, unique},
 };
+
+/// Length of a general outage. It exceeds the 8 s after which an excluded node disconnects its clients.
+const OUTAGE: Duration = Duration::from_secs(12);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn node_partitioned_from_database_leaves_and_rejoins() -> Result<()> {
@@ -37,6 +42,34 @@ async fn node_partitioned_from_database_leaves_and_rejoins() -> Result<()> {
         users.insert(number - 1, user);
         all_see_available(&mut users, &all_jids).await?;
         all_exchange_messages(&mut users).await?;
+    }
+    fleet.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn expelled_node_holds_its_streams_during_general_outage() -> Result<()> {
+    let mut fleet = Fleet::start_cluster_on_network(3, &NAMES[..3]).await?;
+    fleet.run(1, &["property", "set", "cluster.fence_grace_secs", "600"])?;
+    let (mut users, _) = fleet.log_in_contacts(&NAMES[..3]).await?;
+    let expelled = fleet.follower()?;
+    fleet.pause(expelled)?;
+    fleet.wait_members(2, TIMEOUT).await?;
+
+    // The node learns that it was declared dead, but cannot allocate a new ID. Its silence fences its peers too.
+    for number in 1..=fleet.size() {
+        fleet.net()?.cut(Server(number), Database)?;
+    }
+    fleet.resume(expelled)?;
+    if let Ok(reason) = users[expelled - 1].expect_end(OUTAGE).await {
+        bail!("n{expelled} disconnected its client although no group was serving: {reason}");
+    }
+
+    for number in 1..=fleet.size() {
+        fleet.net()?.heal(Server(number), Database)?;
+    }
+    fleet.wait_members(3, 2 * TIMEOUT).await?;
+    for user in &mut users {
+        user.expect_connected().await?;
     }
     fleet.finish()
 }

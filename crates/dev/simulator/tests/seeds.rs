@@ -94,6 +94,7 @@ mod regressions {
         bind_outlasts_abandoned_session: "30234 --churn 10",
         archive_page_reaches_next_session: "31030 --churn 10",
         block_after_lost_delivery_mark: "31072 --churn 10",
+        expelled_as_database_fails: "40171",
     }
 }
 
