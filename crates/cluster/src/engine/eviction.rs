@@ -3,6 +3,9 @@
 //! This affects only the timing of client disconnects, never leases. A node does not count as excluded if
 //! its process was merely paused, or if the whole cluster has lost its lease. In both cases the node is likely to
 //! recover shortly, so it keeps its clients.
+//!
+//! Only a recent read of the cluster row shows that a group is serving. Having been declared dead does not: without the
+//! database, this node cannot start a new incarnation, and in a general outage its silence fences the group (rule 4).
 
 use std::collections::BTreeMap;
 
@@ -93,11 +96,8 @@ impl Driver {
         };
         let state = &self.exclusion;
         let is_listed = |server: ServerId| row.members.iter().any(|member| member.server == server.0);
-        let has_moved_on = if self.database.has_recent_read(now) {
-            row.lease_remaining_millis > 0 && (state.is_declared_dead || !is_listed(self.server))
-        } else {
-            state.is_declared_dead
-        };
+        let is_group_serving = self.database.has_recent_read(now) && row.lease_remaining_millis > 0;
+        let has_moved_on = is_group_serving && (state.is_declared_dead || !is_listed(self.server));
 
         // A failed member stays listed for a while, but does not keep this node from joining.
         let registry = &self.registry_view;
