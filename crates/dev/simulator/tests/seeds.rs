@@ -95,6 +95,7 @@ mod regressions {
         archive_page_reaches_next_session: "31030 --churn 10",
         block_after_lost_delivery_mark: "31072 --churn 10",
         expelled_as_database_fails: "40171",
+        transfer_during_gap_fill: "60656",
     }
 }
 

@@ -120,6 +120,52 @@ async fn gap_is_filled_before_newer_messages() {
 }
 
 #[tokio::test]
+async fn gap_is_filled_in_order_if_the_session_moves_meanwhile() {
+    let cluster = ClusterHarness::open(4).await;
+    pin_sequencer(&cluster, 3).await;
+    let mut desk = device(&cluster, 1, "desk").await;
+    let mut phone = device(&cluster, 2, "phone").await;
+    let _romeo = romeo(&cluster).await;
+    cluster.settle().await;
+
+    cluster.cut(3, 2);
+    desk.sends(&chat(ROMEO, 1)).await;
+    cluster.settle().await;
+
+    // Node 2 cannot fill the gap until it reaches every peer, so it holds back the next carbon.
+    cluster.cut(2, 4);
+    cluster.kill(3).await;
+    let _ = timeout(SETTLE_TIMEOUT, cluster.settle()).await;
+    desk.sends(&chat(ROMEO, 2)).await;
+    phone.skips();
+    let held = async {
+        while phone.session.inbox.queued_count() == 0 {
+            let _ = timeout(SETTLE_TIMEOUT, cluster.settle()).await;
+            phone.skips();
+        }
+    };
+    timeout(DEADLINE, held).await.expect("the carbon should be held back");
+
+    // Node 2 forwards that carbon, and reads the archive while it waits for node 1's flush notice.
+    cluster.cut(1, 2);
+    let mut moved = cluster.resume_unsettled(&phone, 2, 4).await;
+    let forwarded = async {
+        while !phone.session.has_moved() {
+            let _ = timeout(SETTLE_TIMEOUT, cluster.settle()).await;
+        }
+    };
+    timeout(DEADLINE, forwarded).await.expect("the session should move");
+    cluster.heal(2, 4);
+    cluster.settle().await;
+    cluster.heal(1, 2);
+
+    assert_eq!(wait_for_messages(&cluster, &mut moved, 2).await, ["1", "2"]);
+    cluster.settle().await;
+    assert_eq!(messages(&mut moved), [""; 0]);
+    assert_eq!(moved.close_error(), None);
+}
+
+#[tokio::test]
 async fn message_whose_confirmation_is_lost_is_stored_once_and_acknowledged() {
     let (cluster, mut romeo, mut phone) = stored_but_unconfirmed().await;
     cluster.kill(3).await;
