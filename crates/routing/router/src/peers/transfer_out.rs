@@ -143,6 +143,11 @@ impl SessionTransfers {
             .any(|transfer| transfer.session.jid == *full_jid)
     }
 
+    /// Like [`Self::is_transferring`], but ignores other sessions that have had the same full JID.
+    pub(crate) fn is_leaving(&self, session: &Session) -> bool {
+        self.outgoing.by_generation.lock().contains_key(&session.generation)
+    }
+
     /// Returns whether any outgoing transfer is in progress, including one that is only forwarding stanzas.
     #[must_use]
     pub fn has_pending_transfers(&self) -> bool {

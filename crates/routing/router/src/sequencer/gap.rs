@@ -6,6 +6,9 @@
 //! 1. New messages are held back in the session's inbox.
 //! 2. A barrier fences the dead node's writes, and waits until all peers route to the session.
 //! 3. The archived messages after the position are placed ahead of the held ones.
+//!
+//! A gap is never filled during a transfer. The old node forwards the held messages early, so it could no longer place
+//! anything ahead of them. It reports the gap instead, and the new node fills it once it has them all.
 
 use std::{cell::RefCell, collections::BTreeSet, sync::Arc, time::Duration};
 
@@ -276,7 +279,7 @@ async fn release_during_outage(router: &Router, session: &Session) {
 /// Returns whether the gap is closed.
 async fn try_fill(router: &Arc<Router>, session: &Arc<Session>) -> bool {
     router.cluster_state.wait_for_resync().await;
-    if !router.is_active() || session.inbox.is_receiving_transfer() {
+    if !router.is_active() || session.inbox.is_receiving_transfer() || router.transfers.is_leaving(session) {
         return false;
     }
     let _permit = router.sequencer.gap_fills.acquire().await;
@@ -305,6 +308,11 @@ async fn try_fill(router: &Arc<Router>, session: &Arc<Session>) -> bool {
 
     let account = &session.account;
     let _lock = account.delivery_lock().await;
+    // A transfer may have started during the read.
+    if router.transfers.is_leaving(session) {
+        return false;
+    }
+
     let _hold = HoldGuard::new(session);
     let gap = {
         let mut position = session.position.0.lock();
