@@ -96,6 +96,7 @@ mod regressions {
         block_after_lost_delivery_mark: "31072 --churn 10",
         expelled_as_database_fails: "40171",
         transfer_during_gap_fill: "60656",
+        owner_rejoins_during_adoption_scan: "60888",
     }
 }
 

@@ -1,5 +1,6 @@
 //! Cluster tests: presence, messages and roster changes travel between nodes without duplicates.
 
+mod adoption;
 mod archive;
 mod blocklist;
 mod chat;

@@ -1,0 +1,94 @@
+//! A node adopts stored sessions only while their owner is missing from the cluster.
+
+#![allow(clippy::unwrap_used, reason = "tests should panic on failure")]
+
+use std::time::Duration;
+
+use push::Devices;
+use router::Hibernation as _;
+use storage::{HeartbeatState, HibernationChange, NodeRegistration, NodeStatus, PersistedSession};
+use testkit::{test_cluster::ClusterHarness, test_router::Client, wait::until, wire::DEADLINE};
+use tokio::time::{sleep, timeout};
+
+const ENABLE: &str = "<iq type='set' id='e'><enable xmlns='urn:xmpp:push:0' jid='push.example' node='n'/></iq>";
+
+#[tokio::test]
+async fn stalled_scan_leaves_records_of_rejoined_node_alone() {
+    let cluster = ClusterHarness::open(3).await;
+    let router = cluster.harness(1).router.clone();
+    let store = router.storage().hibernation().clone();
+
+    // A scan visits the owners in key order. The first record has the empty key, which is also node 1's.
+    let mut phone = cluster.harness(3).online("juliet@localhost/phone").await;
+    phone.sends(ENABLE).await;
+    cluster.settle().await;
+    let lost = &cluster.harness(3).router;
+    Devices::from_router(lost).set_resumable(lost, &phone.session, "stream", 3600);
+    Devices::from_router(lost).flush_records(lost).await;
+
+    // Node 2 has enough sessions for some to fall into node 1's shard.
+    let mut clients = Vec::new();
+    for user in 0..8 {
+        let client = cluster.harness(2).client(&format!("user{user}@localhost/phone")).await;
+        store.apply("node2", &[placeholder_record(&client)]).await.unwrap();
+        clients.push(client);
+    }
+
+    // A newer session has replaced the last record, whose deletion therefore marks the end of a scan.
+    let romeo = cluster.harness(1).client("romeo@localhost/phone").await;
+    store.apply("unknown", &[placeholder_record(&romeo)]).await.unwrap();
+
+    register(&cluster, "node2", 2).await;
+    cluster.settle().await;
+    cluster.kill(3).await;
+    cluster.expel(2).await;
+    cluster.settle().await;
+
+    // The scan stalls in its first adoption, after it has read the registry.
+    cluster.fail_session_publications(1, u32::MAX);
+    let adopter = router.clone();
+    tokio::spawn(async move { Devices::from_router(&adopter).hibernator.adopt_sessions(&adopter).await });
+    until(|| router.directory().find(&phone.session.jid).is_some()).await;
+
+    register(&cluster, "node2", 4).await;
+    cluster.join_router(4, &cluster.harness(2).router).await;
+    cluster.fail_session_publications(1, 0);
+    cluster.settle().await;
+
+    let scan = async {
+        while !store.sessions("unknown").await.unwrap().is_empty() {
+            sleep(Duration::from_millis(10)).await;
+        }
+    };
+    timeout(DEADLINE, scan).await.unwrap();
+    assert_eq!(store.sessions("node2").await.unwrap().len(), clients.len());
+}
+
+/// Returns a record that a scan can delete, but not restore.
+fn placeholder_record(client: &Client) -> HibernationChange {
+    let session = PersistedSession {
+        account: client.session.account.id,
+        resource: client.session.resource().to_owned(),
+        jid: client.session.jid.to_string(),
+        stream_id: "stream".to_owned(),
+    };
+    HibernationChange::Save(session, vec![u8::MAX])
+}
+
+/// Registers the server `key` as a cluster member with the node ID `id`.
+async fn register(cluster: &ClusterHarness, key: &str, id: u64) {
+    let node = NodeRegistration {
+        node_key: key.to_owned(),
+        name: key.to_owned(),
+        version: "0.2.0".to_owned(),
+        protocol_min: 1,
+        protocol_max: 1,
+        link_key: [7; 32],
+        state: HeartbeatState {
+            node_status: NodeStatus::Member,
+            addresses: Vec::new(),
+        },
+    };
+    let storage = cluster.harness(1).router.storage();
+    storage.cluster().register_as(id, &node).await.unwrap();
+}
