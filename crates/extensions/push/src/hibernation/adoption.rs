@@ -9,6 +9,9 @@
 //! shard, and shortly afterward any orphans that remain.
 //!
 //! Invariant: a node restores a session only if it owns the record or has just claimed it in the database.
+//!
+//! A scan can stall for seconds, during which an owner may rejoin under a new ID. It therefore stops touching other
+//! nodes' records as soon as the membership changes, and is repeated.
 
 use std::{
     collections::VecDeque,
@@ -64,6 +67,8 @@ struct PreviousOwner<'a> {
     key: &'a str,
     /// How far the node had gotten in waking devices for room messages.
     progress: &'a Arc<WakeProgress>,
+    /// The cluster's members at the start of the scan that found the node missing.
+    members: &'a [u64],
 }
 
 impl Hibernator {
@@ -73,7 +78,8 @@ impl Hibernator {
         let mut clean_up_at = Instant::now() + SCAN_INTERVAL;
         while !self.is_stopping() {
             router.wait_until_active().await;
-            let mut result = self.adopt_orphans(router, scope).await;
+            let members = self.members();
+            let mut result = self.adopt_orphans(router, scope, &members).await;
             if result.is_ok() && Instant::now() >= clean_up_at {
                 clean_up_at += CLEAN_UP_INTERVAL;
                 let store = self.storage.hibernation();
@@ -83,7 +89,7 @@ impl Hibernator {
                 tracing::warn!(target: "router", %error, "failed to read hibernating sessions; retrying in 2 s");
             }
 
-            let is_complete = result.is_ok() && scope == Scope::All;
+            let is_complete = result.is_ok() && scope == Scope::All && self.members() == members;
             let pause = if is_complete { SCAN_INTERVAL } else { SHARD_GRACE_PERIOD };
             scope = match timeout(pause, self.nodes_changed.notified()).await {
                 Ok(()) => Scope::OwnShard,
@@ -92,7 +98,16 @@ impl Hibernator {
         }
     }
 
-    async fn adopt_orphans(&self, router: &Arc<Router>, scope: Scope) -> Result<(), StorageError> {
+    /// Returns the IDs of this node and its peers.
+    fn members(&self) -> Vec<u64> {
+        let peers = self.cluster_state.peers();
+        let mut members = peers.nodes();
+        members.push(peers.me());
+        members.sort_unstable();
+        members
+    }
+
+    async fn adopt_orphans(&self, router: &Arc<Router>, scope: Scope, members: &[u64]) -> Result<(), StorageError> {
         let store = self.storage.hibernation();
         let keys = store.nodes().await?;
         let registered_nodes = match keys.iter().all(|key| key == self.records.node_key()) {
@@ -115,7 +130,7 @@ impl Hibernator {
             // Flush pending deletions, so that a session that has just ended on this node is not restored.
             self.records.flush_records(router).await;
             let progress = &Arc::new(store.progress(key).await?);
-            let previous = PreviousOwner { key, progress };
+            let previous = PreviousOwner { key, progress, members };
             let adopt = |session| async move { self.adopt(router, &session, previous).await };
             // Run every adoption to completion even after an error. Canceling one would leave a session without a task.
             let adoptions = stream::iter(sessions).map(adopt).buffer_unordered(CONCURRENT_ADOPTIONS);
@@ -168,7 +183,9 @@ impl Hibernator {
         };
         let peer_session = self.session_table.find_remote(&jid);
         let is_on_departed_node = |entry: &SessionEntry| !self.cluster_state.peers().nodes().contains(&entry.node);
+        let may_have_rejoined = || previous.key != me && self.members() != previous.members;
         if self.is_stopping()
+            || may_have_rejoined()
             || self.is_held_locally(stored)
             || peer_session.as_deref().is_some_and(is_on_departed_node)
         {
@@ -183,6 +200,9 @@ impl Hibernator {
         let Some(record) = record.as_deref().and_then(Record::decode) else {
             return Ok(());
         };
+        if may_have_rejoined() {
+            return Ok(());
+        }
         if previous.key != me && !store.transfer(stored, previous.key, me).await? {
             return Ok(());
         }
