@@ -97,6 +97,7 @@ mod regressions {
         expelled_as_database_fails: "40171",
         transfer_during_gap_fill: "60656",
         owner_rejoins_during_adoption_scan: "60888",
+        room_messages_precede_join: "61038",
     }
 }
 

@@ -146,6 +146,53 @@ async fn new_session_does_not_receive_room_traffic_of_its_predecessor() {
 }
 
 #[tokio::test]
+async fn new_session_receives_no_room_message_before_its_join_is_confirmed() {
+    let Coven {
+        cluster,
+        mut alice,
+        carol,
+        ..
+    } = Coven::open().await;
+    // Without a departure, the previous relay keeps routing to the full JID.
+    drop(carol.session.take_directed());
+    carol.leaves().await;
+    cluster.settle().await;
+    let mut successor = cluster.harness(2).online(&full_jid("carol")).await;
+    cluster.settle().await;
+    successor.skips();
+
+    alice.sends(&message("before the join")).await;
+    cluster.settle().await;
+    successor.receives_nothing();
+
+    cluster.cut(2, 1);
+    successor.sends(&join(&format!("{ROOM}/carol"))).await;
+    alice.sends(&message("during the join")).await;
+    cluster.settle().await;
+    successor.receives_nothing();
+
+    cluster.heal(2, 1);
+    cluster.settle().await;
+    successor.skips();
+    alice.sends(&message("after the join")).await;
+    cluster.settle().await;
+    successor.receives(&delivered("alice", "carol", "after the join"));
+}
+
+#[tokio::test]
+async fn message_sent_just_before_leaving_is_reflected() {
+    let Coven { cluster, mut carol, .. } = Coven::open().await;
+    cluster.cut(1, 3);
+    carol.sends(&message("bye")).await;
+    carol
+        .sends(&format!("<presence type='unavailable' to='{ROOM}/carol'/>"))
+        .await;
+    cluster.heal(1, 3);
+    cluster.settle().await;
+    carol.receives(&delivered("carol", "carol", "bye"));
+}
+
+#[tokio::test]
 async fn departure_handled_during_teardown_does_not_reach_new_session() {
     let Coven { cluster, carol, .. } = Coven::open().await;
     cluster.cut(1, 3);
