@@ -14,7 +14,8 @@ use std::{
 
 use jiff::Timestamp;
 use protocol::{
-    Child, Condition, Element, ErrorType, IqType, Jid, Kind, PresenceType, Stanza, StanzaError, ns, xep::datetime,
+    Child, Condition, Element, ErrorType, IqType, Jid, Kind, MessageType, PresenceType, Stanza, StanzaError, ns,
+    xep::{datetime, stanza_id::StanzaId},
 };
 use router::{ClusterState, Core, JoinState, JoinedRoom, Router, Session, TrustPolicy};
 use serde::{Deserialize, Serialize};
@@ -332,7 +333,12 @@ impl RoomTracker {
 
     /// Tracks a client's outbound presence. Called before the presence is routed.
     pub(crate) fn on_presence_sending(&self, session: &Session, presence: &Stanza) {
-        hibernation_state(session).lock().rooms.on_presence_sent(presence);
+        let mut state = hibernation_state(session).lock();
+        let room_count = state.rooms.0.len();
+        state.rooms.on_presence_sent(presence);
+        if state.rooms.0.len() < room_count {
+            state.has_left_room = true;
+        }
     }
 
     /// Stops tracking a pending join whose presence was rejected.
@@ -424,9 +430,14 @@ impl RoomTracker {
         }
     }
 
-    /// Returns whether to deliver a stanza that is not stored in the account's message log. Filters out duplicate room
-    /// history and, if a push-enabled client has fallen behind, typing notifications and read markers from rooms.
+    /// Returns whether to deliver a stanza that is not stored in the account's message log. Filters out a predecessor's
+    /// room messages, duplicate room history and, if a push-enabled client has fallen behind, typing notifications and
+    /// read markers from rooms.
     pub(crate) fn should_deliver(&self, session: &Session, stanza: &Stanza) -> bool {
+        if self.is_for_predecessor(session, stanza) {
+            return false;
+        }
+
         self.track_room_viewers(session, stanza);
         // Judge by the inbox rather than the connection state, because a phone's connection may be dead long before the
         // server notices.
@@ -435,6 +446,39 @@ impl RoomTracker {
             return false;
         }
         admit_history(session, stanza)
+    }
+
+    /// Returns whether `stanza` is a local room's message for an earlier session with the same full JID.
+    ///
+    /// A room confirms a join before it sends any message (XEP-0045 §7.1). One that arrives earlier was routed for
+    /// another session, so it can be out of order or follow a gap, and its stanza ID would mislead the client's catch-up.
+    fn is_for_predecessor(&self, session: &Session, stanza: &Stanza) -> bool {
+        let (Kind::Message(MessageType::Groupchat), Some(from)) = (stanza.kind, &stanza.from) else {
+            return false;
+        };
+        // During a move, the confirmation may be on its way to the new node. Check this first, because the end of the
+        // transfer implies that it has been applied.
+        if !self.trust_policy.is_relay(from) || session.has_moved() || session.inbox.is_receiving_transfer() {
+            return false;
+        }
+
+        let standing = {
+            let mut state = hibernation_state(session).lock();
+            if state.has_left_room {
+                return false;
+            }
+            state.rooms.find(from).map(|room| room.standing)
+        };
+        let may_have_joined = match standing {
+            Some(JoinState::Occupant | JoinState::Dropped) => true,
+            Some(JoinState::Entering) => false,
+            // A join is not tracked if it crosses a removal from the room.
+            None => session
+                .directed_recipients()
+                .iter()
+                .any(|to| to.bare_str() == from.bare_str()),
+        };
+        !may_have_joined && StanzaId::find(stanza, &from.to_bare()).is_some()
     }
 
     /// Restores the rooms of a session that has moved to this node.
