@@ -98,6 +98,7 @@ mod regressions {
         transfer_during_gap_fill: "60656",
         owner_rejoins_during_adoption_scan: "60888",
         room_messages_precede_join: "61038",
+        unblock_after_move_to_restarted_node: "61355",
     }
 }
 

@@ -90,14 +90,18 @@ async fn new_contact_on_peer_receives_last_items() {
     assert_eq!(notices.count(), 1, "{received:#?}");
 }
 
-/// Runs every node's resync, and returns whether the client has received an item.
-async fn has_item_after_resync(cluster: &ClusterHarness, client: &mut Client) -> bool {
+async fn resync(cluster: &ClusterHarness) {
     cluster.settle().await;
     for harness in cluster.harnesses() {
         let cx = harness.router.context();
         cx.resync().run(&cx).await.expect("resync failed");
         cluster.settle().await;
     }
+}
+
+/// Runs every node's resync, and returns whether the client has received an item.
+async fn has_item_after_resync(cluster: &ClusterHarness, client: &mut Client) -> bool {
+    resync(cluster).await;
     std::iter::from_fn(|| client.next_stanza()).any(|stanza| stanza.to_xml().contains("<event "))
 }
 
@@ -161,6 +165,56 @@ async fn session_that_moves_during_caps_query_receives_last_items() {
     let mut moved = cluster.resume(&phone, 1, 2).await;
     tokio::task::yield_now().await;
     assert!(has_item_after_resync(&cluster, &mut moved).await);
+}
+
+/// Moves a client to node 2, which has not resolved its capabilities hash.
+async fn move_to_node_without_caps(cluster: &ClusterHarness, client: &mut Client) -> Client {
+    assert!(!has_item_after_resync(cluster, client).await);
+    let mut moved = cluster.resume(client, 1, 2).await;
+    assert!(!has_item_after_resync(cluster, &mut moved).await);
+    moved
+}
+
+/// Runs every node's resync, lets a client on node 2 respond to a disco query, and returns whether it has received an
+/// item. Repeating its unchanged capabilities triggers neither a query nor last items.
+async fn has_item_after_caps_query(cluster: &ClusterHarness, client: &mut Client) -> bool {
+    resync(cluster).await;
+    let received = announce_interests(cluster.harness(2), client, &[MOOD]).await;
+    received.iter().any(|stanza| stanza.to_xml().contains("<event "))
+}
+
+#[tokio::test]
+async fn moved_session_receives_last_items_when_unblocked() {
+    let cluster = ClusterHarness::open(2).await;
+    cluster.harness(1).make_contacts(JULIET_BARE, "romeo@localhost").await;
+    let mut juliet = interested_client(&cluster, 1, "juliet@localhost/balcony", &[]).await;
+    let mut romeo = interested_client(&cluster, 1, "romeo@localhost/orchard", &[MOOD]).await;
+    let change = |name: &str| {
+        format!("<iq type='set' id='b'><{name} xmlns='urn:xmpp:blocking'><item jid='romeo@localhost'/></{name}></iq>")
+    };
+    juliet.sends(&change("block")).await;
+    juliet.sends(&publish(JULIET_BARE, MOOD, "1")).await;
+    let mut moved = move_to_node_without_caps(&cluster, &mut romeo).await;
+
+    juliet.sends(&change("unblock")).await;
+    assert!(has_item_after_caps_query(&cluster, &mut moved).await);
+}
+
+#[tokio::test]
+async fn moved_session_receives_last_items_of_new_group_contact() {
+    let cluster = ClusterHarness::open(2).await;
+    let mut juliet = interested_client(&cluster, 1, "juliet@localhost/balcony", &[]).await;
+    let mut romeo = interested_client(&cluster, 1, "romeo@localhost/orchard", &[MOOD]).await;
+    juliet.sends(&publish(JULIET_BARE, MOOD, "1")).await;
+    let mut moved = move_to_node_without_caps(&cluster, &mut romeo).await;
+
+    let router = &cluster.harness(2).router;
+    let group = TestGroup::create(router, "localhost", "Lovers", ShownTo::Members, &[]).await;
+    group
+        .add(&[&juliet.session.account.jid, &moved.session.account.jid])
+        .await;
+    router.refresh_shared_groups().await.expect("refresh failed");
+    assert!(has_item_after_caps_query(&cluster, &mut moved).await);
 }
 
 #[tokio::test]
