@@ -17,7 +17,7 @@ use storage::{ItemStart, LastItemOwners, LastItemsQuery, PubsubItem, RosterItem,
 use tokio::time::timeout;
 
 use crate::{
-    clients::Capabilities,
+    clients::{Capabilities, Interests},
     deferred_items::{self, DeferredNode},
     engine::Engine,
     fan_out::{FEATURE_NAME, has_blocked, notification_message},
@@ -133,9 +133,7 @@ pub(crate) fn send_after_group_change(engine: &Arc<Engine>, cx: &Context, change
 }
 
 async fn send_from_new_contacts(engine: &Arc<Engine>, cx: &Context, change: &SharedGroupChange, session: &Session) {
-    let capabilities = session.presence().as_deref().and_then(Capabilities::from_presence);
-    let interests = capabilities.and_then(|caps| engine.clients.interests(&session.jid, &caps));
-    let Some(interests) = interests.filter(|interests| !interests.names().is_empty()) else {
+    let Some(interests) = interests_or_resync(engine, cx, session) else {
         return;
     };
 
@@ -231,9 +229,7 @@ pub(crate) async fn on_peer_message(engine: &Arc<Engine>, cx: &Context, account:
 /// Sends one owner's last items to the locally connected clients of `account`.
 async fn send_from_owner(engine: &Arc<Engine>, cx: &Context, owner: &Jid, account: &Jid) {
     for session in cx.local_sessions(account) {
-        let capabilities = session.presence().as_deref().and_then(Capabilities::from_presence);
-        let interests = capabilities.and_then(|caps| engine.clients.interests(&session.jid, &caps));
-        if let Some(interests) = interests.filter(|interests| !interests.names().is_empty()) {
+        if let Some(interests) = interests_or_resync(engine, cx, &session) {
             let client = Client {
                 jid: &session.jid,
                 names: interests.names(),
@@ -243,6 +239,19 @@ async fn send_from_owner(engine: &Arc<Engine>, cx: &Context, owner: &Jid, accoun
             send(engine, cx, LastItemOwners::One(owner.as_str()), client).await;
         }
     }
+}
+
+/// Returns a session's interests, if it has any and they are cached.
+///
+/// On a cache miss, schedules a resync, which queries the client and sends it all last items. No query need be pending,
+/// because the session may have moved here from another cluster node, or its hash may have been evicted.
+fn interests_or_resync(engine: &Engine, cx: &Context, session: &Session) -> Option<Arc<Interests>> {
+    let capabilities = session.presence().as_deref().and_then(Capabilities::from_presence)?;
+    let Some(interests) = engine.clients.interests(&session.jid, &capabilities) else {
+        send_again(cx, &session.jid, Gap::LastItems);
+        return None;
+    };
+    (!interests.names().is_empty()).then_some(interests)
 }
 
 /// Sends an account's last items to a remote client that is subscribed to its presence.
