@@ -1,13 +1,20 @@
-//! A node adopts stored sessions only while their owner is missing from the cluster.
+//! A node adopts stored sessions only while their owner is missing from the cluster, and keeps them in their rooms.
 
 #![allow(clippy::unwrap_used, reason = "tests should panic on failure")]
 
 use std::time::Duration;
 
+use protocol::Stanza;
 use push::Devices;
 use router::Hibernation as _;
 use storage::{HeartbeatState, HibernationChange, NodeRegistration, NodeStatus, PersistedSession};
-use testkit::{test_cluster::ClusterHarness, test_router::Client, wait::until, wire::DEADLINE};
+use testkit::{
+    test_cluster::ClusterHarness,
+    test_rooms::{accept_defaults, join},
+    test_router::Client,
+    wait::until,
+    wire::DEADLINE,
+};
 use tokio::time::{sleep, timeout};
 
 const ENABLE: &str = "<iq type='set' id='e'><enable xmlns='urn:xmpp:push:0' jid='push.example' node='n'/></iq>";
@@ -62,6 +69,42 @@ async fn stalled_scan_leaves_records_of_rejoined_node_alone() {
     };
     timeout(DEADLINE, scan).await.unwrap();
     assert_eq!(store.sessions("node2").await.unwrap().len(), clients.len());
+}
+
+#[tokio::test]
+async fn adopted_session_accepts_room_messages_if_its_record_predates_the_join_confirmation() {
+    const ROOM: &str = "coven@conference.localhost";
+    let cluster = ClusterHarness::open(3).await;
+    let _rooms = cluster.serve_rooms(muc::Settings::default()).await;
+    let mut romeo = cluster.harness(1).online("romeo@localhost/phone").await;
+    romeo.sends(&join(&format!("{ROOM}/romeo"))).await;
+    cluster.settle().await;
+    romeo.sends(&accept_defaults(ROOM)).await;
+    let mut phone = cluster.harness(3).online("juliet@localhost/phone").await;
+    phone.sends(ENABLE).await;
+    cluster.settle().await;
+
+    cluster.cut(1, 3);
+    phone.sends(&join(&format!("{ROOM}/juliet"))).await;
+    cluster.settle().await;
+    let lost = &cluster.harness(3).router;
+    Devices::from_router(lost).set_resumable(lost, &phone.session, "stream", 3600);
+    Devices::from_router(lost).flush_records(lost).await;
+    cluster.kill(3).await;
+    cluster.settle().await;
+
+    let router = cluster.harness(1).router.clone();
+    let adopter = router.clone();
+    tokio::spawn(async move { Devices::from_router(&adopter).hibernator.adopt_sessions(&adopter).await });
+    until(|| router.directory().find(&phone.session.jid).is_some()).await;
+
+    let adopted = router.directory().find(&phone.session.jid).unwrap();
+    let xml = format!(
+        "<message type='groupchat' from='{ROOM}/romeo'><body>hi</body>\
+         <stanza-id xmlns='urn:xmpp:sid:0' id='1' by='{ROOM}'/></message>"
+    );
+    let message = Stanza::parse(xml.as_bytes()).unwrap();
+    assert!(router.device_hooks().should_deliver(&adopted, &message));
 }
 
 /// Returns a record that a scan can delete, but not restore.
