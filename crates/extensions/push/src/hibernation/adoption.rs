@@ -358,5 +358,6 @@ fn restore_stream(session: &Session, stream: &mut ResumableStream, now: Timestam
     let since = stream.disconnection.get_or_insert(assumed_disconnection).at;
     let mut state = hibernation_state(session).lock();
     (state.stream, state.is_recorded) = (Some(Box::new(stream.clone())), true);
+    state.has_untracked_joins = true;
     since
 }

@@ -337,7 +337,7 @@ impl RoomTracker {
         let room_count = state.rooms.0.len();
         state.rooms.on_presence_sent(presence);
         if state.rooms.0.len() < room_count {
-            state.has_left_room = true;
+            state.has_untracked_joins = true;
         }
     }
 
@@ -464,7 +464,7 @@ impl RoomTracker {
 
         let standing = {
             let mut state = hibernation_state(session).lock();
-            if state.has_left_room {
+            if state.has_untracked_joins {
                 return false;
             }
             state.rooms.find(from).map(|room| room.standing)
