@@ -311,6 +311,61 @@ async fn chat_continues_across_handover_while_commits_are_blocked() {
 }
 
 #[tokio::test]
+async fn fenced_sequencer_does_not_redeliver_until_it_can_commit() {
+    /// The group that `list_member` records.
+    const GROUP: u128 = 7;
+
+    for (sequencer, rejoins) in [(2, true), (2, false), (1, true), (1, false)] {
+        let case = format!("sequencer {sequencer}, rejoins: {rejoins}");
+        // The cluster row does not name the sequencer's group, as after a failover that lost the takeover.
+        let cluster = ClusterHarness::standalone(2).await;
+        let log = cluster.harness(sequencer).router.storage().log();
+        log.join(GROUP, sequencer);
+        cluster.join(1).await;
+        cluster.join(2).await;
+        cluster.settle().await;
+        pin_sequencer(&cluster, sequencer).await;
+        let mut phone = device(&cluster, 2, "phone").await;
+        let mut romeo = romeo(&cluster).await;
+
+        romeo.sends(&chat(JULIET, 1)).await;
+        cluster.settle().await;
+        // Each step makes a resubmission due.
+        for _ in 0..3 {
+            time::pause();
+            time::advance(Duration::from_millis(300)).await;
+            time::resume();
+            cluster.settle().await;
+        }
+        // The fence may be discovered before the first delivery, through the sender's row.
+        let copies = messages(&mut phone).len();
+        assert!(copies <= 1, "{case}: {copies} copies");
+        assert_eq!(romeo.handled(), 0, "{case}");
+
+        if rejoins {
+            cluster.expel(sequencer).await;
+            log.join(GROUP, sequencer + 10);
+        }
+        cluster.list_member(sequencer).await;
+        if rejoins {
+            cluster.join(sequencer).await;
+        }
+        let acknowledged = async {
+            while romeo.handled() == 0 {
+                let _ = timeout(SETTLE_TIMEOUT, cluster.settle()).await;
+            }
+        };
+        timeout(DEADLINE, acknowledged)
+            .await
+            .expect("the message should commit");
+
+        assert_eq!(wait_for_messages(&cluster, &mut phone, 1).await, ["1"], "{case}");
+        cluster.settle().await;
+        assert_eq!(archive(&mut phone).await, ["1"], "{case}");
+    }
+}
+
+#[tokio::test]
 async fn bounce_from_remote_sequencer_reaches_sender() {
     let cluster = ClusterHarness::open(2).await;
     pin_sequencer(&cluster, 2).await;
