@@ -126,7 +126,7 @@ impl Sequencer {
         if !may_write || state.resends.needs_lookup(&identity) || !router.is_active() {
             return None;
         }
-        if state.is_departing && identity.provenance.fingerprint != 0 {
+        if *state.is_writer_fenced.borrow() || state.is_departing && identity.provenance.fingerprint != 0 {
             return None;
         }
         let lane = state.lanes.entry(jid.clone()).or_default();
@@ -365,6 +365,7 @@ impl Sequencer {
         state.dissolution = is_dissolving.then(|| Dissolution::start(router.storage.clone(), former_peers));
         state.peers = peers;
         state.writer = router.storage.log().writer();
+        state.is_writer_fenced.send_replace(false);
         state.last_received.clear();
         let clock = state.clock_skew.remove(physical_time(router), |_| true);
         router.storage.log().observe(clock);

@@ -10,7 +10,10 @@ use std::{
 
 use base::hash::RandomState;
 use protocol::Jid;
-use tokio::time::{sleep, timeout};
+use tokio::{
+    sync::watch,
+    time::{sleep, timeout},
+};
 
 use super::{
     clock_skew::ClockSkew,
@@ -37,6 +40,9 @@ pub(super) struct State {
     pub(super) peers: Arc<dyn Peers>,
     /// The incarnation under which this node writes while it relies on `locks`.
     pub(super) writer: Option<u64>,
+    /// Whether the database rejects `writer`'s rows. No turn starts meanwhile, because its message would have to be
+    /// delivered again under another stanza ID.
+    pub(super) is_writer_fenced: watch::Sender<bool>,
     pub(super) locks: Locks,
     /// Whether this node is shutting down while its cluster may keep serving.
     pub(super) is_departing: bool,
@@ -78,6 +84,7 @@ impl State {
         Self {
             peers: Arc::new(Standalone::default()),
             writer: None,
+            is_writer_fenced: watch::Sender::new(false),
             locks: Locks::default(),
             is_departing: false,
             dissolution: None,
@@ -276,6 +283,31 @@ impl State {
                 lane.outbox.unpark();
             }
             state.advance(&router, &account);
+        });
+    }
+
+    /// Suspends sequencing until this node has a writer that can commit.
+    ///
+    /// That usually takes a new incarnation. However, a failover can undo the takeover that fenced this one before the
+    /// lease has noticed it, so this also polls the database.
+    pub(super) fn on_write_fenced(&self, router: &Arc<Router>, writer: u64) {
+        if self.writer != Some(writer) || self.is_writer_fenced.send_replace(true) {
+            return;
+        }
+        let router = router.clone();
+        tokio::spawn(async move {
+            loop {
+                sleep(RETRY_DELAY).await;
+                let can_commit = router.storage.log().check_writer(writer).await.is_ok();
+                let state = router.sequencer.state.lock();
+                if state.writer != Some(writer) {
+                    return;
+                }
+                if can_commit {
+                    state.is_writer_fenced.send_replace(false);
+                    return;
+                }
+            }
         });
     }
 

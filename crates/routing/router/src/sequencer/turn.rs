@@ -77,27 +77,35 @@ impl Turn {
         ack_guard: Option<AckGuard>,
     ) -> Result<(), StorageError> {
         let log = router.storage.log();
+        let conditions = self.conditions;
         if let Some(reply) = self.reply {
-            return reply.track(|on_commit| log.append_conditional(row, events, self.conditions, on_commit));
+            return reply.track(|on_commit| {
+                log.append_conditional(
+                    row,
+                    events,
+                    conditions,
+                    detect_fence(router, conditions.writer, on_commit),
+                )
+            });
         }
-        if self.conditions.writer.is_none() {
-            return log.append_conditional(row, events, self.conditions, settle_on_commit(ack_guard));
+        if conditions.writer.is_none() {
+            return log.append_conditional(row, events, conditions, settle_on_commit(ack_guard));
         }
 
         let submission = Submission {
             account: account.id,
             identity: MessageIdentity {
-                provenance: self.conditions.provenance,
+                provenance: conditions.provenance,
                 needs_lookup: true,
             },
             role: self.role,
             stanza: row.stanza.clone(),
         };
-        let router = Arc::downgrade(router);
+        let weak_router = Arc::downgrade(router);
         let account = account.jid.clone();
-        log.append_conditional(row, events, self.conditions, move |result| {
+        let on_commit = move |result: Result<(), StorageError>| {
             if matches!(result, Err(StorageError::Fenced))
-                && let Some(router) = router.upgrade()
+                && let Some(router) = weak_router.upgrade()
             {
                 let pending = Pending {
                     submission,
@@ -110,7 +118,13 @@ impl Turn {
             } else {
                 settle_on_commit(ack_guard)(result);
             }
-        })
+        };
+        log.append_conditional(
+            row,
+            events,
+            conditions,
+            detect_fence(router, conditions.writer, on_commit),
+        )
     }
 
     /// Queues the event of a message that has no row.
@@ -128,6 +142,24 @@ impl Turn {
 }
 
 type CommitCallback = Box<dyn FnOnce(Result<(), StorageError>) + Send>;
+
+/// Wraps a row's callback so that a fence suspends sequencing before the message can be resubmitted.
+fn detect_fence(
+    router: &Arc<Router>,
+    writer: Option<u64>,
+    on_commit: impl FnOnce(Result<(), StorageError>) + Send + 'static,
+) -> CommitCallback {
+    let router = Arc::downgrade(router);
+    Box::new(move |result| {
+        if matches!(result, Err(StorageError::Fenced))
+            && let Some(writer) = writer
+            && let Some(router) = router.upgrade()
+        {
+            router.sequencer.state.lock().on_write_fenced(&router, writer);
+        }
+        on_commit(result);
+    })
+}
 
 impl Reply {
     pub(super) fn new(router: &Arc<Router>, account: &Jid, job: &Job) -> Arc<Self> {

@@ -3,6 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use protocol::{Condition, Jid, Stanza, StanzaError};
+use tokio::sync::watch;
 
 use super::{
     duplicates::{self, Lookup},
@@ -30,6 +31,7 @@ enum Step {
     Run { job: Job, writer: Option<u64> },
     LookUp(Vec<Job>),
     WaitUntilActive,
+    WaitForWriter(watch::Receiver<bool>),
     Stop,
 }
 
@@ -52,6 +54,12 @@ pub(super) fn start(router: &Arc<Router>, account: &Jid) -> BoxFuture<()> {
                     router.wait_until_active().await;
                     work = router.cluster_state.begin_work();
                 }
+                Step::WaitForWriter(mut is_fenced) => {
+                    drop(work);
+                    // The sender lives as long as the router.
+                    let _ = is_fenced.changed().await;
+                    work = router.cluster_state.begin_work();
+                }
                 Step::Stop => return drop(work),
             }
         }
@@ -66,6 +74,9 @@ fn next_step(router: &Arc<Router>, account: &Jid) -> Step {
     };
     if !router.is_active() {
         return Step::WaitUntilActive;
+    }
+    if *state.is_writer_fenced.borrow() {
+        return Step::WaitForWriter(state.is_writer_fenced.subscribe());
     }
 
     let is_ready = |job: &mut Job| {

@@ -27,6 +27,18 @@ impl Log {
         self.handle.queue.writer()
     }
 
+    /// Checks whether rows that are conditional on `writer` can commit.
+    ///
+    /// # Errors
+    /// Returns [`StorageError::Fenced`] if they cannot, or another error if the database does not answer.
+    #[crate::boxed]
+    pub async fn check_writer(&self, writer: u64) -> Result<(), StorageError> {
+        match self.handle.queue.resolve(writer) {
+            RowWriter::Latest(incarnation) => incarnation.register(&self.db).await,
+            RowWriter::Superseded => Err(StorageError::Fenced),
+        }
+    }
+
     /// Makes `node` this node's incarnation, in the group with the random ID `group`. Queues fences for all earlier
     /// groups and, behind the rows that it has already queued, for this node's previous incarnation.
     pub fn join(&self, group: u128, node: u64) {

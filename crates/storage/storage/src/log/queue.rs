@@ -16,7 +16,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 use super::batch::{
     BYTES_PER_COMMIT, Batch, CommitCallback, Conditional, DeferredUpdates, LastSeen, ROWS_PER_COMMIT, event_bytes,
 };
-use super::fence::{Fences, Membership};
+use super::fence::{Fences, Membership, RowWriter};
 use super::{LogOwner, Provenance, StoredMessage, WriteConditions};
 use crate::{AccountId, LogId, NewEvent, StorageError};
 
@@ -208,6 +208,10 @@ impl Queue {
 
     pub(super) fn writer(&self) -> Option<u64> {
         self.state.lock().membership.writer()
+    }
+
+    pub(super) fn resolve(&self, writer: u64) -> RowWriter {
+        self.state.lock().membership.resolve(writer)
     }
 
     /// Atomically changes the membership and queues the resulting fences.
