@@ -84,7 +84,11 @@ impl Deployment for SimulatedCluster {
     async fn recover(&mut self) -> Result<()> {
         // A node that was paused until now still reports its old status.
         sleep(Duration::from_millis(300)).await;
-        let is_complete = || self.hosts.iter().all(|host| host.is_member(self.hosts.len()));
+        // If a failover lost a takeover, that group's nodes report themselves as members until they reach the database.
+        let is_complete = || {
+            let group = self.database.current_group();
+            group.is_ok_and(|group| self.hosts.iter().all(|host| host.is_member(group, self.hosts.len())))
+        };
         wait_until(is_complete).await.context("the cluster did not recover")
     }
 

@@ -12,7 +12,7 @@ use std::{
 use anyhow::{Context as _, Result};
 use api::LocalApi;
 use assembly::Platform;
-use cluster::{ClusterStatus, MemberStatus};
+use cluster::{ClusterStatus, Group, MemberStatus};
 use hearth::embedded::Launcher;
 use http_body_util::BodyExt as _;
 use hyper::{Request, StatusCode};
@@ -106,11 +106,13 @@ impl NodeHost {
         self.server.borrow().is_some()
     }
 
-    /// Returns whether the node is an active member of a cluster of `size` nodes.
-    pub(crate) fn is_member(&self, size: usize) -> bool {
+    /// Returns whether the node is an active member of `group`, and sees `size` nodes in it.
+    pub(crate) fn is_member(&self, group: Group, size: usize) -> bool {
         self.server.borrow().as_ref().is_some_and(|server| {
             let status = server.status.borrow();
-            status.member_status == MemberStatus::Member && status.members.len() == size
+            status.member_status == MemberStatus::Member
+                && status.group == Some(group.to_string())
+                && status.members.len() == size
         })
     }
 

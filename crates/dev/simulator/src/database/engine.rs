@@ -9,6 +9,7 @@ use std::{
     time::Duration,
 };
 
+use cluster::Group;
 use rusqlite::{
     Batch, Connection,
     backup::Backup,
@@ -89,6 +90,16 @@ impl Engine {
     pub(super) fn restart(&self) {
         self.roll_back();
         self.variables.instance.fetch_add(1, Relaxed);
+    }
+
+    /// Returns the group in the committed cluster row.
+    pub(super) fn current_group(&self) -> rusqlite::Result<Group> {
+        self.reader.query_row("SELECT epoch, group_id FROM cluster", [], |row| {
+            Ok(Group {
+                epoch: row.get::<_, i64>(0)?.cast_unsigned(),
+                id: u128::from_be_bytes(row.get(1)?),
+            })
+        })
     }
 
     pub(super) fn snapshot(&self) -> rusqlite::Result<Snapshot> {

@@ -11,6 +11,7 @@ mod tests;
 use std::{io, path::Path, sync::Arc, time::Duration};
 
 use anyhow::Result;
+use cluster::Group;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use sim::Fault;
@@ -92,6 +93,11 @@ impl Database {
             _ => {}
         }
         Ok(())
+    }
+
+    /// Returns the group in the primary's cluster row, without taking simulated time.
+    pub(crate) fn current_group(&self) -> Result<Group> {
+        Ok(self.engine.lock().current_group()?)
     }
 
     /// Waits for as long as a message between `client` and the database takes, in addition to one tick per round trip.
