@@ -151,9 +151,7 @@ async fn send_from_new_contacts(engine: &Arc<Engine>, cx: &Context, change: &Sha
         is_initial_presence: false,
         since: None,
     };
-    let mut items = load(engine, cx, owners, client).await;
-    items.retain(|item| contacts.contains(&item.from));
-    deliver(engine, cx, &session.jid, items).await;
+    send_filtered(engine, cx, owners, client, |owner| contacts.contains(owner)).await;
 }
 
 /// Returns the contacts whose presence the account could not see before `change`.
@@ -308,10 +306,6 @@ pub(crate) async fn send_visible(
         since,
     };
     send(engine, cx, LastItemOwners::VisibleTo(account.id, &groups), client).await;
-    if cx.session_node(&session.jid).is_some_and(|node| node != cx.node()) {
-        // The items may have been overtaken by notifications on the session's new node.
-        send_again(cx, &session.jid, since.map_or(Gap::LastItems, Gap::LastItemsSince));
-    }
     if names.iter().any(|name| name == ns::LEGACY_BOOKMARKS)
         && let Some(message) = legacy::last_bookmarks(cx, account).await
     {
@@ -320,17 +314,36 @@ pub(crate) async fn send_visible(
 }
 
 async fn send(engine: &Arc<Engine>, cx: &Context, owners: LastItemOwners<'_>, client: Client<'_>) {
+    send_filtered(engine, cx, owners, client, |_| true).await;
+}
+
+/// Sends the last items of those `owners` that `is_wanted` accepts, and resyncs if a notification may have overtaken one.
+async fn send_filtered(
+    engine: &Arc<Engine>,
+    cx: &Context,
+    owners: LastItemOwners<'_>,
+    client: Client<'_>,
+    is_wanted: impl Fn(&Jid) -> bool,
+) {
     let to = client.jid;
+    let all_items = client.since.map_or(Gap::LastItems, Gap::LastItemsSince);
     let racing_items = Gap::recent_items(cx, Duration::ZERO);
     let position = engine.recent_notifications.position();
-    let items = load(engine, cx, owners, client).await;
+
+    let mut items = load(engine, cx, owners, client).await;
+    items.retain(|item| is_wanted(&item.from));
     let keys: Vec<u64> = items
         .iter()
         .map(|item| RecentNotifications::key(&item.from, item.node.name()))
         .collect();
     deliver(engine, cx, to, items).await;
+
     if engine.recent_notifications.includes_since(position, &keys) {
         send_again(cx, to, racing_items);
+    }
+    // This node does not see the notifications of a session that has moved away.
+    if cx.session_node(to).is_some_and(|node| node != cx.node()) {
+        send_again(cx, to, all_items);
     }
 }
 
