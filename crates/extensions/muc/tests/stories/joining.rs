@@ -463,6 +463,35 @@ async fn registered_user_is_assigned_reserved_nickname() {
     bard.receives(&own);
 }
 
+/// A join to a blocked occupant JID is rejected, but the room can assign one.
+#[tokio::test]
+async fn user_who_blocked_their_assigned_nickname_can_join() {
+    let (server, mut crone, ..) = coven().await;
+    crone.sends(&configure(&[("x-muc#roomconfig_reservednick", "1")])).await;
+    crone
+        .sends(&change_lists(
+            "<item affiliation='member' jid='bard@localhost' nick='bard'/>",
+        ))
+        .await;
+    let full = "bard@localhost/globe";
+    let mut bard = server.online(full).await;
+    let block = format!("<block xmlns='urn:xmpp:blocking'><item jid='{ROOM}/bard'/><item jid='{SECOND}'/></block>");
+    bard.sends(&format!("<iq type='set' id='b'>{block}</iq>")).await;
+    bard.skips();
+
+    bard.sends(&join(&format!("{ROOM}/someone"))).await;
+    // The presence of the other blocked occupant stays hidden.
+    for _ in [FIRST, THIRD] {
+        bard.next_stanza();
+    }
+    let item = format!("affiliation='member' role='participant' jid='{full}'");
+    bard.receives(&present(&format!("{ROOM}/bard"), full, &item, &[110, 210]));
+    bard.skips();
+
+    says(&mut crone, "<body>hi</body>").await;
+    bard.receives(&groupchat(FIRST, full, "<body>hi</body>"));
+}
+
 /// A remote server that accepts and discards all stanzas.
 struct SinkServer;
 

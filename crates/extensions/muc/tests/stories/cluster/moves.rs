@@ -193,6 +193,23 @@ async fn message_sent_just_before_leaving_is_reflected() {
 }
 
 #[tokio::test]
+async fn message_sent_just_before_leaving_is_reflected_after_a_move() {
+    let Coven { cluster, mut carol, .. } = Coven::open().await;
+    // The transfer completes before the room sees either stanza.
+    cluster.cut(3, 1);
+    carol.sends(&message("bye")).await;
+    carol
+        .sends(&format!("<presence type='unavailable' to='{ROOM}/carol'/>"))
+        .await;
+    cluster.settle().await;
+    let mut carol = cluster.resume(&carol, 3, 2).await;
+
+    cluster.heal(3, 1);
+    cluster.settle().await;
+    carol.receives(&delivered("carol", "carol", "bye"));
+}
+
+#[tokio::test]
 async fn departure_handled_during_teardown_does_not_reach_new_session() {
     let Coven { cluster, carol, .. } = Coven::open().await;
     cluster.cut(1, 3);
