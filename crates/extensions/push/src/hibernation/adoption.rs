@@ -32,7 +32,7 @@ use tokio::{
 
 use super::{
     Disconnection, EndReason, HibernationTask, Replay, ResumableStream, hibernation_state, record::Record,
-    restore_rooms,
+    restore_rooms, rooms::UNTRACKED_JOINS_FLAG,
 };
 use crate::Hibernator;
 
@@ -356,8 +356,8 @@ fn restore_stream(session: &Session, stream: &mut ResumableStream, now: Timestam
         unacked: Vec::new(),
     };
     let since = stream.disconnection.get_or_insert(assumed_disconnection).at;
+    session.set_flag(UNTRACKED_JOINS_FLAG);
     let mut state = hibernation_state(session).lock();
     (state.stream, state.is_recorded) = (Some(Box::new(stream.clone())), true);
-    state.has_untracked_joins = true;
     since
 }

@@ -119,9 +119,6 @@ struct HibernationState {
     /// Set if the stream is resumable and hibernation is enabled.
     stream: Option<Box<ResumableStream>>,
     rooms: JoinedRooms,
-    /// Whether `rooms` may miss a join that a room has confirmed. After the client leaves a room through this node, its
-    /// messages may still be on their way. An adopted session's record may predate a confirmation.
-    has_untracked_joins: bool,
     /// During a transfer, the rooms in which only the old node has seen the session as an occupant. Each maps to its
     /// last forwarded self-presence, if that is a removal.
     transferred_rooms: BTreeMap<Jid, Option<Stanza>>,

@@ -38,6 +38,10 @@ const PING_INTERVAL: Duration = Duration::from_secs(30 * 60);
 const RETRY_DELAY: Duration = Duration::from_secs(2);
 /// IQ ID for self-pings. Responses with this ID are not forwarded to the client.
 pub(super) const PING_ID: &str = "sleep-ping";
+/// Session flag: [`JoinedRooms`] may miss a join that a room has confirmed. After the client leaves a room, its
+/// messages may still be on their way, even to the session's next node. An adopted session's record may predate a
+/// confirmation.
+pub(super) const UNTRACKED_JOINS_FLAG: &str = "untracked-joins";
 
 /// The rooms that one session has joined or is joining.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -337,7 +341,8 @@ impl RoomTracker {
         let room_count = state.rooms.0.len();
         state.rooms.on_presence_sent(presence);
         if state.rooms.0.len() < room_count {
-            state.has_untracked_joins = true;
+            // Set under the lock, so that whoever misses the room also sees the flag.
+            session.set_flag(UNTRACKED_JOINS_FLAG);
         }
     }
 
@@ -462,13 +467,11 @@ impl RoomTracker {
             return false;
         }
 
-        let standing = {
-            let mut state = hibernation_state(session).lock();
-            if state.has_untracked_joins {
-                return false;
-            }
-            state.rooms.find(from).map(|room| room.standing)
-        };
+        let standing = hibernation_state(session)
+            .lock()
+            .rooms
+            .find(from)
+            .map(|room| room.standing);
         let may_have_joined = match standing {
             Some(JoinState::Occupant | JoinState::Dropped) => true,
             Some(JoinState::Entering) => false,
@@ -478,7 +481,7 @@ impl RoomTracker {
                 .iter()
                 .any(|to| to.bare_str() == from.bare_str()),
         };
-        !may_have_joined && StanzaId::find(stanza, &from.to_bare()).is_some()
+        !may_have_joined && !session.has_flag(UNTRACKED_JOINS_FLAG) && StanzaId::find(stanza, &from.to_bare()).is_some()
     }
 
     /// Restores the rooms of a session that has moved to this node.
