@@ -1,4 +1,5 @@
-//! XEP-0191: Blocking Command. No stanza passes between an account and the JIDs it blocks, in either direction.
+//! XEP-0191: Blocking Command. No stanza passes between an account and the JIDs it blocks, in either direction,
+//! except for a room's self-presence under a blocked nickname.
 
 mod privacy_lists;
 
@@ -12,7 +13,7 @@ use antispam::Antispam;
 use protocol::{Child, Condition, Element, ErrorType, IqType, Jid, Kind, MessageType, Stanza, StanzaError, ns};
 use router::{
     Account, Context, Disco, Feature, FilterResult, Gap, IqPayload, IqResult, IqTarget, Phase, Profile, Request,
-    RoutingState, Session, Side, Xep, async_trait,
+    RoutingState, Session, Side, Xep, async_trait, is_self_presence,
 };
 use storage::ListQuota;
 
@@ -202,6 +203,11 @@ fn filter_received(flow: &RoutingState<'_>) -> FilterResult {
         return FilterResult::Continue;
     };
     if !is_blocked(account, from) {
+        return FilterResult::Continue;
+    }
+    // A room can assign a nickname that the user has blocked. Without its self-presence, the join would never complete.
+    // A sender gains nothing by forging one, because its other resources are not blocked.
+    if is_self_presence(&flow.stanza) && !is_blocked(account, &from.to_bare()) {
         return FilterResult::Continue;
     }
     // Many rooms kick an occupant who returns an error, so drop silently if only one nickname is blocked.

@@ -180,7 +180,8 @@ impl Admission {
 
 /// Returns whether the stanza is a MUC self-presence (XEP-0045 §7.2.2), which a client needs in order to know whether
 /// it is in the room.
-fn is_self_presence(stanza: &Stanza) -> bool {
+#[must_use]
+pub fn is_self_presence(stanza: &Stanza) -> bool {
     if !matches!(stanza.kind, Kind::Presence(_)) {
         return false;
     }

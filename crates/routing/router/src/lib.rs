@@ -117,7 +117,7 @@ pub use account::{
     Account, BlockedJids, Contacts, NewAccountLimits, Profile, PushLedger, RegisteredRooms, RosterPushLock,
 };
 pub use accounts::Accounts;
-pub use admission::{Admission, room_removal_presence};
+pub use admission::{Admission, is_self_presence, room_removal_presence};
 pub use archive_reads::ReplayAction;
 pub use async_trait::async_trait;
 pub use bind::ConflictPolicy;
