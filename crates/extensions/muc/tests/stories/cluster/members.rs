@@ -6,8 +6,9 @@ use testkit::{
     fake_remote_servers::{FakeRemoteServers, enable_push},
     groups::TestGroup,
     pep_interests::announce_interests,
+    test_cluster::ClusterHarness,
     test_rooms::offline_delivery_registration,
-    test_router::jid,
+    test_router::{Client, jid},
 };
 
 use crate::cluster::support::{Coven, ROOM, message};
@@ -75,23 +76,85 @@ async fn group_bookmark_is_pushed_once_to_clients_on_two_nodes() {
         announce_interests(cluster.harness(node), &mut client, &[ns::BOOKMARKS]).await;
         clients.push(client);
     }
+    add_dora_to_staff(cluster).await;
+    for client in &mut clients {
+        let stanzas = std::iter::from_fn(|| client.next_stanza());
+        assert_eq!(stanzas.filter(|stanza| stanza.to_xml().contains(ROOM)).count(), 1);
+    }
+}
+
+#[tokio::test]
+async fn stale_list_written_after_move_does_not_restore_group_bookmark() {
+    let coven = Coven::open().await;
+    let cluster = &coven.cluster;
+    let mut dora = cluster.harness(2).online("dora@localhost/spark").await;
+    add_dora_to_staff(cluster).await;
+    assert!(reads_room_bookmark(cluster, &mut dora).await);
+
+    let mut dora = cluster.resume(&dora, 2, 3).await;
+    set_staff_affiliation(cluster, None).await;
+    let stale_list = format!("<conference jid='{ROOM}' autojoin='true'/>");
+    dora.sends(&legacy_bookmarks("set", &stale_list)).await;
+    assert!(!reads_room_bookmark(cluster, &mut dora).await);
+}
+
+#[tokio::test]
+async fn legacy_client_can_delete_group_bookmark_after_move() {
+    for is_notified in [false, true] {
+        let coven = Coven::open().await;
+        let cluster = &coven.cluster;
+        let mut dora = cluster.harness(2).client("dora@localhost/legacy").await;
+        if is_notified {
+            announce_interests(cluster.harness(2), &mut dora, &[ns::LEGACY_BOOKMARKS]).await;
+        }
+        add_dora_to_staff(cluster).await;
+        if !is_notified {
+            assert!(reads_room_bookmark(cluster, &mut dora).await);
+        }
+
+        let mut dora = cluster.resume(&dora, 2, 3).await;
+        dora.sends(&legacy_bookmarks("set", "")).await;
+        assert!(
+            !reads_room_bookmark(cluster, &mut dora).await,
+            "notified: {is_notified}"
+        );
+    }
+}
+
+/// Creates a group that contains Dora and is a member of the room.
+async fn add_dora_to_staff(cluster: &ClusterHarness) {
     let router = &cluster.harness(1).router;
     let group = TestGroup::create(router, "localhost", "staff", ShownTo::Nobody, &[]).await;
     group.add(&[&jid("dora@localhost")]).await;
+    set_staff_affiliation(cluster, Some("member")).await;
+}
+
+async fn set_staff_affiliation(cluster: &ClusterHarness, affiliation: Option<&str>) {
+    let router = &cluster.harness(1).router;
     let storage = router.storage();
     let host = router.hosts().id("localhost").expect("host exists");
     let room = storage.rooms().find(host, "coven").await.expect("query succeeds");
     let group = storage.groups().get(host, "staff").await.expect("query succeeds");
     let room = room.expect("the room").id;
     let group = group.expect("the group").id;
-    let set = storage.rooms().set_group(room, group, Some("member")).await;
+    let set = storage.rooms().set_group(room, group, affiliation).await;
     set.expect("query succeeds");
     for harness in cluster.harnesses() {
         harness.router.refresh_shared_groups().await.expect("query succeeds");
     }
     cluster.settle().await;
-    for client in &mut clients {
-        let stanzas = std::iter::from_fn(|| client.next_stanza());
-        assert_eq!(stanzas.filter(|stanza| stanza.to_xml().contains(ROOM)).count(), 1);
-    }
+}
+
+/// Builds a request for the bookmarks in private XML storage. Its `id` is `kind`.
+fn legacy_bookmarks(kind: &str, list: &str) -> String {
+    let storage = format!("<storage xmlns='storage:bookmarks'>{list}</storage>");
+    format!("<iq type='{kind}' id='{kind}'><query xmlns='jabber:iq:private'>{storage}</query></iq>")
+}
+
+/// Fetches the legacy bookmarks, and returns whether they include the room.
+async fn reads_room_bookmark(cluster: &ClusterHarness, client: &mut Client) -> bool {
+    client.sends(&legacy_bookmarks("get", "")).await;
+    cluster.settle().await;
+    let response = std::iter::from_fn(|| client.next_stanza()).find(|stanza| stanza.id.as_deref() == Some("get"));
+    response.expect("a response").to_xml().contains(ROOM)
 }
