@@ -17,6 +17,7 @@ use crate::{
     clients::{Capabilities, Interests},
     engine::Engine,
     last_items,
+    legacy::group_bookmarks,
 };
 
 /// How often to check whether a client that missed its capabilities query has resumed its stream.
@@ -117,6 +118,8 @@ async fn process_changes(engine: &Arc<Engine>, cx: &Context, session: &Arc<Sessi
                 continue;
             }
         };
+        group_bookmarks::record_interests(session, &interests);
+
         let names = interests.added_since(&change.previous_interests);
         if names.is_empty() && !change.is_initial_presence {
             continue;

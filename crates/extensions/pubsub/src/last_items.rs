@@ -64,6 +64,7 @@ pub(crate) async fn send_to_session(engine: &Arc<Engine>, cx: &Context, session:
         return send_visible(engine, cx, session, &[], true, since).await;
     };
     if let Some(interests) = engine.clients.interests(&session.jid, &capabilities) {
+        legacy::group_bookmarks::record_interests(session, &interests);
         return send_visible(engine, cx, session, interests.names(), true, since).await;
     }
     session.add_cost(CAPS_CHANGE_COST);

@@ -176,7 +176,7 @@ impl Pubsub {
     /// Fails if the database is unavailable.
     pub async fn record_bookmarks_read(&self, request: &Request) -> Result<(), StanzaError> {
         match &request.sender_session {
-            Some(session) => self.engine.group_bookmarks.record_read(&request.cx, session).await,
+            Some(session) => group_bookmarks::record_read(&request.cx, session).await,
             None => Ok(()),
         }
     }

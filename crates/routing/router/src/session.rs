@@ -318,7 +318,8 @@ impl Session {
         self.flags.lock().insert(Cow::Borrowed(flag));
     }
 
-    pub(crate) fn clear_flag(&self, flag: &str) {
+    /// Clears a flag.
+    pub fn clear_flag(&self, flag: &str) {
         let mut flags = self.flags.lock();
         flags.remove(flag);
         if flags.is_empty() {
@@ -331,6 +332,23 @@ impl Session {
     #[must_use]
     pub fn has_flag(&self, flag: &str) -> bool {
         self.flags.lock().contains(flag)
+    }
+
+    /// Replaces all flags that start with `prefix` by one flag per value. The caller must bound the number of values.
+    pub fn set_flag_values(&self, prefix: &'static str, values: impl IntoIterator<Item = String>) {
+        let mut flags = self.flags.lock();
+        flags.retain(|flag| !flag.starts_with(prefix));
+        for value in values {
+            flags.insert(Cow::Owned(format!("{prefix}{value}")));
+        }
+    }
+
+    /// Returns the values that were last [set](Self::set_flag_values) for `prefix`.
+    #[must_use]
+    pub fn flag_values(&self, prefix: &str) -> Vec<String> {
+        let flags = self.flags.lock();
+        let values = flags.iter().filter_map(|flag| flag.strip_prefix(prefix));
+        values.map(str::to_owned).collect()
     }
 
     /// Captures the session's presence and flags for handover to another node.

@@ -8,12 +8,11 @@
 use std::{
     collections::{HashMap, HashSet},
     sync::{
-        Arc, Weak,
+        Arc,
         atomic::{AtomicBool, Ordering},
     },
 };
 
-use parking_lot::Mutex;
 use protocol::{
     Element, Jid, StanzaError, ns,
     xep::{
@@ -27,12 +26,18 @@ use storage::{GroupBookmark, GroupRoom, StorageError};
 use super::{bookmarks, find, owner_actor};
 use crate::{
     call::{RequestContext, storage_error},
-    clients::Capabilities,
+    clients::{Capabilities, Interests},
     engine::Engine,
     notification::Outcome,
     owner::Owner,
     writer,
 };
+
+/// Prefix of the session flags that list the server-managed bookmarks that a legacy (XEP-0048) client has read. Flags
+/// follow the session to other cluster nodes.
+const SEEN_FLAG_PREFIX: &str = "seen-bookmark:";
+/// Set on a session whose last resolved interests included the legacy bookmarks.
+const NOTIFIED_FLAG: &str = "legacy-bookmarks-notified";
 
 /// Group bookmark state on this cluster node.
 #[derive(Default)]
@@ -42,13 +47,6 @@ pub(crate) struct GroupBookmarks {
     is_update_queued: AtomicBool,
     /// Serializes those updates.
     update_lock: tokio::sync::Mutex<()>,
-    /// The server-managed bookmarks that each legacy (XEP-0048) client has read, keyed by `Session::generation`.
-    seen: Mutex<HashMap<u64, SeenBookmarks>>,
-}
-
-struct SeenBookmarks {
-    session: Weak<Session>,
-    rooms: HashSet<String>,
 }
 
 /// The difference between an account's group rooms and its bookmark records.
@@ -302,34 +300,20 @@ async fn managed_records(cx: &Context, account: &Account) -> Result<Vec<GroupBoo
     Ok(records)
 }
 
-/// Support for legacy clients, which read the list once and later write it back in full. Without notifications, they
-/// miss any changes made in between.
-impl GroupBookmarks {
-    /// Records which server-managed bookmarks a client is about to read.
-    pub(crate) async fn record_read(&self, cx: &Context, session: &Arc<Session>) -> Result<(), StanzaError> {
-        let managed = managed_records(cx, &session.account).await?;
-        self.set_seen(session, managed.into_iter().map(|record| record.jid).collect());
-        Ok(())
-    }
+/// Records which server-managed bookmarks a legacy client is about to read. Such a client reads the list once and later
+/// writes it back in full. Without notifications, it misses any changes made in between.
+pub(crate) async fn record_read(cx: &Context, session: &Session) -> Result<(), StanzaError> {
+    let managed = managed_records(cx, &session.account).await?;
+    session.set_flag_values(SEEN_FLAG_PREFIX, managed.into_iter().map(|record| record.jid));
+    Ok(())
+}
 
-    fn set_seen(&self, session: &Arc<Session>, rooms: HashSet<String>) {
-        let mut seen = self.seen.lock();
-        // Before growing the map, drop sessions that have ended or moved to another cluster node.
-        if seen.len() == seen.capacity() {
-            seen.retain(|_, seen| seen.session.strong_count() > 0);
-        }
-        let generation = session.generation;
-        let session = Arc::downgrade(session);
-        match rooms.is_empty() {
-            true => seen.remove(&generation),
-            false => seen.insert(generation, SeenBookmarks { session, rooms }),
-        };
-    }
-
-    fn seen_by(&self, session: &Session) -> HashSet<String> {
-        let seen = self.seen.lock();
-        let rooms = seen.get(&session.generation).map(|seen| seen.rooms.clone());
-        rooms.unwrap_or_default()
+/// Records whether a client is notified of the legacy bookmarks, for a node that has not resolved its capabilities.
+pub(crate) fn record_interests(session: &Session, interests: &Interests) {
+    if interests.contains(ns::LEGACY_BOOKMARKS) {
+        session.set_flag(NOTIFIED_FLAG);
+    } else {
+        session.clear_flag(NOTIFIED_FLAG);
     }
 }
 
@@ -338,16 +322,15 @@ impl GroupBookmarks {
 pub(crate) async fn reconcile(
     engine: &Engine,
     ctx: &RequestContext<'_>,
-    session: &Arc<Session>,
+    session: &Session,
     list: &Element,
 ) -> Result<Element, StanzaError> {
-    let state = &engine.group_bookmarks;
     if gets_notifications(engine, session) {
         return Ok(list.clone());
     }
     let managed = managed_records(ctx.cx, &session.account).await?;
     let managed: HashSet<String> = managed.into_iter().map(|record| record.jid).collect();
-    let seen = state.seen_by(session);
+    let seen: HashSet<String> = session.flag_values(SEEN_FLAG_PREFIX).into_iter().collect();
     if managed.is_empty() && seen.is_empty() {
         return Ok(list.clone());
     }
@@ -366,7 +349,7 @@ pub(crate) async fn reconcile(
     let added_entries = added_entries.filter(|part| conference_jid(part).is_some_and(|jid| is_unseen(&jid)));
     let parts: Vec<&Element> = retained_entries.chain(added_entries).collect();
     // From now on, the client has seen exactly those group bookmarks that were in the list it wrote.
-    state.set_seen(session, &(&seen | &managed) & &written);
+    session.set_flag_values(SEEN_FLAG_PREFIX, &(&seen | &managed) & &written);
     Ok(match parts.iter().copied().eq(list.elements()) {
         true => list.clone(),
         false => Element::new("storage", ns::LEGACY_BOOKMARKS).children_from(parts.into_iter().cloned()),
@@ -375,9 +358,13 @@ pub(crate) async fn reconcile(
 
 /// Returns whether a client is notified of changes to the legacy bookmarks.
 fn gets_notifications(engine: &Engine, session: &Session) -> bool {
-    let capabilities = session.presence().as_deref().and_then(Capabilities::from_presence);
-    let interests = capabilities.and_then(|capabilities| engine.clients.interests(&session.jid, &capabilities));
-    interests.is_some_and(|interests| interests.contains(ns::LEGACY_BOOKMARKS))
+    let Some(capabilities) = session.presence().as_deref().and_then(Capabilities::from_presence) else {
+        return false;
+    };
+    match engine.clients.interests(&session.jid, &capabilities) {
+        Some(interests) => interests.contains(ns::LEGACY_BOOKMARKS),
+        None => session.has_flag(NOTIFIED_FLAG),
+    }
 }
 
 /// Returns the room JID in a legacy bookmark element, or `None` if it is not a `<conference/>`.
