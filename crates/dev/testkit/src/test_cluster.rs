@@ -225,6 +225,11 @@ impl ClusterHarness {
         self.network.state.lock().cut_links.insert((from, to));
     }
 
+    /// Makes the next request that `node` sends wait until its caller gives up.
+    pub fn stall_next_request(&self, node: u64) {
+        self.network.state.lock().pending_stalls.insert(node, 1);
+    }
+
     /// Discards the frames queued on a cut link.
     pub fn drop_frames(&self, from: u64, to: u64) {
         self.network.state.lock().frames.remove(&(from, to));

@@ -45,6 +45,8 @@ pub(super) struct State {
     pub(super) undecided_publishes: HashMap<u64, u32>,
     /// Number of upcoming requests to time out, per target node.
     pub(super) pending_timeouts: HashMap<u64, u32>,
+    /// Number of upcoming requests that never complete, per requesting node.
+    pub(super) pending_stalls: HashMap<u64, u32>,
     /// Total number of frames sent.
     pub(super) frames_sent: u64,
     /// Maximum number of queued frames per link, or `None` for no limit.
@@ -287,6 +289,9 @@ impl Peers for Endpoint {
     ) -> BoxFuture<Vec<(u64, Result<Bytes, RpcError>)>> {
         let me = self.me;
         let network = self.network.clone();
+        if decrement(&mut network.state.lock().pending_stalls, me) {
+            return Box::pin(std::future::pending());
+        }
         Box::pin(async move {
             let mut responses = Vec::new();
             for node in nodes {

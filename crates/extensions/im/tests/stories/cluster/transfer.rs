@@ -1,6 +1,9 @@
 //! Sessions that move between nodes with unacknowledged messages (XEP-0198 §5).
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
+
+use protocol::{PresenceType, Stanza};
+use testkit::test_cluster::ClusterHarness;
 
 use crate::cluster::offline::{ids, numbered, romeo_and_juliet, with_remote_sequencer};
 
@@ -66,6 +69,36 @@ async fn failed_takeover_passes_its_postponed_replay_to_another_session() {
 
     cluster.settle().await;
     assert_eq!(ids(&mut desk), ["1"]);
+}
+
+#[tokio::test]
+async fn unfinished_replay_on_old_node_does_not_withhold_rows() {
+    let cluster = ClusterHarness::open(2).await;
+    // The node with the lower ID does not yield its row locks.
+    let old_node = cluster.harness(1);
+    old_node.account("juliet@localhost").await;
+    let mut sender = old_node.online("romeo@localhost/orchard").await;
+    sender.sends(&numbered(1)).await;
+    cluster.settle().await;
+    let juliet = old_node.client("juliet@localhost/balcony").await;
+    cluster.settle().await;
+
+    // The replay locks the row, and then waits for node 2 to confirm that it is free.
+    cluster.stall_next_request(1);
+    let presence = Arc::new(Stanza::presence(PresenceType::Available).from(juliet.session.jid.clone()));
+    let replay = old_node.router.make_available(&juliet.session, presence, 0);
+    let resume = async {
+        while juliet.session.account.in_flight_usage().rows == 0 {
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+        let mut moved = cluster.resume(&juliet, 1, 2).await;
+        moved.sends("<presence/>").await;
+        let mut received = ids(&mut moved);
+        cluster.settle().await;
+        received.extend(ids(&mut moved));
+        assert_eq!(received, ["1"]);
+    };
+    tokio::join!(replay, resume);
 }
 
 #[tokio::test]
