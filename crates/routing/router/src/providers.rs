@@ -74,6 +74,8 @@ pub trait MessageStore: Send + Sync {
     fn backpressure_delay(&self, account: &Account) -> Duration;
 
     /// Replays the page of stored messages that follows row `after`, or the first page if `after` is `None`.
+    ///
+    /// Must be cancel-safe, because the router drops the future when the session ends.
     async fn replay_messages(&self, cx: &Context, session: &Arc<Session>, after: Option<LogId>) -> ReplayOutcome;
 }
 

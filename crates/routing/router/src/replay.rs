@@ -204,7 +204,13 @@ impl Replayer {
         let outcome = if router.sequencer.defer_replay(&session.account.jid) {
             ReplayOutcome::AwaitingPeer
         } else {
-            feature.replay_messages(&router.context(), session, after).await
+            let cx = router.context();
+            tokio::select! {
+                biased;
+                // Cancel the tentative row locks. If the session has moved, its new node would skip those rows.
+                () = session.ended() => return session.account.set_has_offline_messages(true),
+                outcome = feature.replay_messages(&cx, session, after) => outcome,
+            }
         };
         if outcome != ReplayOutcome::Complete || session.inbox.is_closed() {
             session.account.set_has_offline_messages(true);
