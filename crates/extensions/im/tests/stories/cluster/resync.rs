@@ -386,6 +386,48 @@ async fn list_change_known_only_to_crashed_former_node_is_pushed() {
     }
 }
 
+#[tokio::test]
+async fn many_roster_changes_that_crashed_former_node_had_not_pushed_are_pushed() {
+    let cluster = ClusterHarness::open(3).await;
+    let mut laptop = cluster.harness(3).client("juliet@localhost/laptop").await;
+    let phone = cluster.harness(1).online("juliet@localhost/phone").await;
+    cluster.settle().await;
+
+    cluster.cut(3, 1);
+    let mut missing: Vec<String> = (0..40).map(|number| format!("guest{number}@localhost")).collect();
+    for contact in &missing {
+        let query = format!("<query xmlns='jabber:iq:roster'><item jid='{contact}'/></query>");
+        laptop.sends(&format!("<iq type='set' id='add'>{query}</iq>")).await;
+    }
+    cluster.settle().await;
+    cluster.drop_frames(3, 1);
+    cluster.heal(3, 1);
+
+    // Node 1 caches the changes, and crashes before a resync has pushed them.
+    let router = &cluster.harness(1).router;
+    router.accounts().reload_profile("juliet@localhost");
+    phone
+        .session
+        .account
+        .profile(router.storage())
+        .await
+        .expect("profile should load");
+    let mut moved = cluster.resume(&phone, 1, 2).await;
+    cluster.kill(1).await;
+
+    for _ in 0..2 {
+        resync(&cluster, 2).await;
+        cluster.settle().await;
+    }
+    while let Some(stanza) = moved.next_stanza() {
+        if stanza.has("query", ns::ROSTER) {
+            let push = stanza.to_xml();
+            missing.retain(|contact| !push.contains(contact.as_str()));
+        }
+    }
+    assert_eq!(missing, [""; 0]);
+}
+
 const SUBSCRIBE: &str = "<presence type='subscribe' to='juliet@localhost'/>";
 
 fn take_requests(client: &mut Client) -> usize {
