@@ -177,6 +177,25 @@ impl Account {
             Gap::BlocklistSince(digest),
         ]
     }
+
+    /// Returns the roster items whose visible changes the cached roster includes, but that have yet to be pushed.
+    pub(crate) fn unpushed_contacts(&self) -> Vec<Gap> {
+        let Some(profile) = self.loaded_profile() else {
+            return Vec::new();
+        };
+        let entries = self.push_ledger.0.lock();
+        let contacts = profile.contacts();
+
+        let mut unpushed = Vec::new();
+        for (entry, (state, _)) in &entries.0 {
+            if let (Gap::RosterItem(jid), State::Contact(known)) = (entry, state)
+                && contacts.get(jid).filter(|item| item.listed) != known.as_ref().filter(|item| item.listed)
+            {
+                unpushed.push(entry.clone());
+            }
+        }
+        unpushed
+    }
 }
 
 /// Hashes a blocklist entry, consistently across nodes.

@@ -257,6 +257,12 @@ impl SessionTransfers {
             return None;
         }
 
+        // The exported roster version includes these changes, so the new node would not push them.
+        let unpushed = session.account.unpushed_contacts();
+        if !unpushed.is_empty() {
+            self.resync.gaps.add(&session.jid, session.account.id, unpushed);
+        }
+
         let transfer = OutgoingTransfer {
             session: session.clone(),
             to: node,
