@@ -211,3 +211,27 @@ async fn next_login_in_snapshot_retires_copy_of_unconfirmed_move() {
         juliet.session.ended().await;
     }
 }
+
+#[tokio::test]
+async fn next_login_in_snapshot_that_hides_move_retires_copy() {
+    let (cluster, _romeo, juliet) = romeo_and_juliet(3).await;
+    cluster.delay_decisions(true);
+    let catch_up = async {
+        let directory = cluster.harness(3).router.directory();
+        while directory.find(&juliet.session.jid).is_none() {
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+
+        // Node 2 has seen neither the move nor the session's end, and node 1's clock is behind.
+        let mut next_login = juliet.session.entry();
+        next_login.node = 1;
+        next_login.bound_at -= Duration::from_secs(1);
+        let old_node = &cluster.harness(2).router;
+        old_node.on_remote_session(next_login);
+
+        assert!(old_node.directory().find(&juliet.session.jid).is_none());
+        juliet.session.ended().await;
+        cluster.delay_decisions(false);
+    };
+    let (_resumed, ()) = tokio::join!(cluster.try_resume(&juliet, 2, 3), catch_up);
+}
