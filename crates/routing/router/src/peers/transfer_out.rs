@@ -99,8 +99,9 @@ impl OutgoingTransfers {
             return false;
         }
 
-        // The snapshot may also have hidden the move itself.
-        transfer.is_successor_published |= entry.bound_at > session.client.bound_at && !transfer.is_withdrawing;
+        // The snapshot may also have hidden the move itself. This node has applied its own entry, and changes arrive in
+        // log order, so the other login is the later one whatever its clock says.
+        transfer.is_successor_published |= !transfer.is_withdrawing;
         transfer.is_successor_published
     }
 
