@@ -209,3 +209,47 @@ impl Generations {
         self.current.get(&key).or_else(|| self.previous.get(&key))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn owner() -> Jid {
+        "juliet@localhost".parse().expect("JID should be valid")
+    }
+
+    fn record_others(recent: &RecentNotifications, count: usize) {
+        let owner = owner();
+        for number in 0..count {
+            recent.record(&owner, &number.to_string());
+        }
+    }
+
+    #[test]
+    fn overtaking_notification_is_reported_however_many_follow() {
+        for others in [0, GENERATION_SIZE, 3 * GENERATION_SIZE] {
+            let recent = RecentNotifications::default();
+            let start = recent.position();
+            recent.record(&owner(), "mood");
+            record_others(&recent, others);
+
+            let key = RecentNotifications::key(&owner(), "mood");
+            assert!(recent.includes_since(start, &[key]), "{others}");
+        }
+    }
+
+    /// Otherwise each resync on a busy cluster node would trigger the next.
+    #[test]
+    fn unrelated_notifications_are_not_reported() {
+        let recent = RecentNotifications::default();
+        recent.record(&owner(), "mood");
+        record_others(&recent, 3 * GENERATION_SIZE);
+        let start = recent.position();
+        for _ in 0..3 {
+            record_others(&recent, GENERATION_SIZE / 4);
+        }
+
+        let key = RecentNotifications::key(&owner(), "mood");
+        assert!(!recent.includes_since(start, &[key]));
+    }
+}

@@ -1,6 +1,6 @@
 //! Delivery of last items to clients that come online, and discovery of their interests.
 
-use protocol::{Stanza, ns};
+use protocol::{MessageType, Stanza, ns, xep::pubsub::Event};
 use testkit::{
     pep_interests::{announce_interests, yield_and_settle},
     test_router::{Client, Harness},
@@ -176,6 +176,43 @@ async fn notification_is_deferred_until_caps_response() {
             .count(),
         1
     );
+}
+
+#[tokio::test]
+async fn overtaken_notification_is_corrected_on_busy_node() {
+    let harness = Harness::open().await;
+    let cx = harness.router.context();
+    let nurse = harness.client("nurse@localhost/kitchen").await;
+    let mut juliet = interested_client(&harness, JULIET, &[MOOD]).await;
+    let mut phone = harness.client("juliet@localhost/phone").await;
+    phone.sends(&presence_with(0)).await;
+    juliet.skips();
+    assert_succeeds(&mut juliet, &publish("juliet@localhost", MOOD, "old")).await;
+
+    // This hash is already resolved, so the next notification does not wait for the phone's response.
+    let presence = juliet.session.presence().unwrap();
+    let caps = presence.find("c", ns::CAPS).unwrap().to_element().to_xml();
+    phone.sends(&format!("<presence>{caps}</presence>")).await;
+    for _ in 0..20 {
+        yield_and_settle(&harness).await;
+    }
+    juliet.skips();
+    assert_succeeds(&mut juliet, &publish("juliet@localhost", MOOD, "new")).await;
+
+    let other = &nurse.session.account.jid;
+    for number in 0..2000 {
+        let event = Event::Published(None).to_element(&format!("urn:x:{number}"));
+        let notification = Stanza::message(MessageType::Headline).from(other.clone()).child(&event);
+        cx.send_to_account_nodes("pubsub", other, notification).await;
+    }
+    let (_, mut received) = respond_to_disco(&harness, &mut phone).await;
+    cx.resync().run(&cx).await.unwrap();
+    yield_and_settle(&harness).await;
+    received.extend(std::iter::from_fn(|| phone.next_stanza()));
+
+    let last = received.iter().rfind(|stanza| stanza.has("event", ns::PUBSUB_EVENT));
+    let last = last.expect("the phone should be notified").to_xml();
+    assert!(last.contains("id='new'"), "{last}");
 }
 
 /// Otherwise a slow client's session would be closed after every login.
