@@ -1,7 +1,7 @@
 //! Detects when clients may hold outdated PEP items, so that the resync sends them the last items again.
 
 use std::{
-    collections::{HashMap, VecDeque},
+    collections::HashMap,
     hash::{DefaultHasher, Hash, Hasher},
     sync::Arc,
     time::Duration,
@@ -16,9 +16,7 @@ use tokio::time::Instant;
 use crate::owner::Owner;
 
 const RETRY_DELAY: Duration = Duration::from_secs(1);
-/// Number of notifications that [`RecentNotifications`] remembers.
-const MAX_RECENT: usize = 1024;
-/// Number of PEP nodes in each of the two generations of [`RecentWriters`].
+/// Number of PEP nodes in each of the two [`Generations`].
 const GENERATION_SIZE: usize = 14_000;
 /// How long a stalled link or a fenced cluster node is assumed to delay a notification at most.
 const REORDER_WINDOW: Duration = Duration::from_secs(100);
@@ -122,7 +120,15 @@ fn resend_last_items(cx: &Context, watcher: &Jid) {
 /// The PEP nodes with the latest notifications, each with a sequence number. A last item that was read before a
 /// notification but sent after it would leave the client with the older item.
 #[derive(Default)]
-pub(crate) struct RecentNotifications(Mutex<VecDeque<(u64, u64)>>);
+pub(crate) struct RecentNotifications(Mutex<Positions>);
+
+#[derive(Default)]
+struct Positions {
+    last: u64,
+    by_node: Generations<u64>,
+    /// The highest position that has been evicted.
+    evicted: u64,
+}
 
 impl RecentNotifications {
     pub(crate) fn key(owner: &Jid, node: &str) -> u64 {
@@ -134,24 +140,25 @@ impl RecentNotifications {
     pub(crate) fn record(&self, owner: &Jid, node: &str) {
         let key = Self::key(owner, node);
         let mut recent = self.0.lock();
-        let (position, last_key) = recent.back().copied().unwrap_or_default();
-        if last_key == key {
-            recent.pop_back();
-        } else if recent.len() == MAX_RECENT {
-            recent.pop_front();
+        recent.last += 1;
+        let position = recent.last;
+        if let Some(evicted) = recent.by_node.insert(key, position).into_values().max() {
+            recent.evicted = evicted;
         }
-        recent.push_back((position + 1, key));
     }
 
     pub(crate) fn position(&self) -> u64 {
-        self.0.lock().back().map_or(0, |(position, _)| *position)
+        self.0.lock().last
     }
 
-    /// Returns whether any of `keys` was recorded after the position `start`.
+    /// Returns whether any of `keys` may have been recorded after the position `start`.
+    ///
+    /// A false positive takes notifications for [`GENERATION_SIZE`] distinct PEP nodes since `start`. A resync therefore
+    /// only triggers another if the database commits that many changes during its one read.
     pub(crate) fn includes_since(&self, start: u64, keys: &[u64]) -> bool {
         let recent = self.0.lock();
-        let mut newer = recent.iter().rev().take_while(|(position, _)| *position > start);
-        newer.any(|(_, key)| keys.contains(key))
+        keys.iter()
+            .any(|key| recent.by_node.get(*key).copied().unwrap_or(recent.evicted) > start)
     }
 }
 
@@ -160,13 +167,7 @@ impl RecentNotifications {
 /// Links are ordered only individually, so a former writer's notifications can arrive after its successor's. Every
 /// cluster node receives all notifications, and can therefore tell when their order is in doubt.
 #[derive(Default)]
-pub(crate) struct RecentWriters(Mutex<Generations>);
-
-#[derive(Default)]
-struct Generations {
-    current: HashMap<u64, LastWrite>,
-    previous: HashMap<u64, LastWrite>,
-}
+pub(crate) struct RecentWriters(Mutex<Generations<LastWrite>>);
 
 struct LastWrite {
     writer: u64,
@@ -185,15 +186,12 @@ impl RecentWriters {
             None => None,
         };
 
-        if generations.current.len() >= GENERATION_SIZE {
-            generations.previous = std::mem::take(&mut generations.current);
-        }
         let last = LastWrite {
             writer,
             seen_at: Instant::now(),
             other_seen_at,
         };
-        generations.current.insert(key, last);
+        generations.insert(key, last);
     }
 
     /// Returns whether the PEP node has had several writers within [`REORDER_WINDOW`].
@@ -204,9 +202,35 @@ impl RecentWriters {
     }
 }
 
-impl Generations {
-    fn get(&self, key: u64) -> Option<&LastWrite> {
+/// A bounded map that keeps at least the [`GENERATION_SIZE`] most recently written keys.
+struct Generations<T> {
+    current: HashMap<u64, T>,
+    previous: HashMap<u64, T>,
+}
+
+impl<T> Default for Generations<T> {
+    fn default() -> Self {
+        Self {
+            current: HashMap::new(),
+            previous: HashMap::new(),
+        }
+    }
+}
+
+impl<T> Generations<T> {
+    fn get(&self, key: u64) -> Option<&T> {
         self.current.get(&key).or_else(|| self.previous.get(&key))
+    }
+
+    /// Returns the entries that were evicted to make room.
+    fn insert(&mut self, key: u64, value: T) -> HashMap<u64, T> {
+        let evicted = if self.current.len() >= GENERATION_SIZE {
+            std::mem::replace(&mut self.previous, std::mem::take(&mut self.current))
+        } else {
+            HashMap::new()
+        };
+        self.current.insert(key, value);
+        evicted
     }
 }
 
