@@ -17,10 +17,11 @@ use storage::{ItemStart, StorageError};
 
 use crate::{
     engine::Engine,
-    last_items::{self, DeliveryReason},
+    last_items::{self, DeliveryReason, ItemRead},
     node::Node,
     owner::{self, RosterOwner},
     permissions::Action,
+    resync::RecentNotifications,
 };
 
 /// Maximum number of deferred items per session.
@@ -120,6 +121,7 @@ async fn send(
         return Ok(());
     };
     let node = Node::from_stored(bare_jid, stored, &relation);
+    let read = ItemRead::start(engine, cx);
     let found = pubsub.items(&node.stored, ItemStart::Before(i64::MAX), 1).await?;
     let item = found.into_iter().next().filter(|item| item.ordinal <= ordinal);
     let from = last_items::sender(engine, &node.stored.owner);
@@ -128,6 +130,8 @@ async fn send(
         && !last_items::is_publisher_blocked(cx, &session.jid, &from, &item).await
     {
         last_items::send_item(cx, &from, &node, item, deferred.reason, &session.jid).await;
+        let key = RecentNotifications::key(&from, node.name());
+        read.finish(engine, cx, &session.jid, &[key]);
     }
     Ok(())
 }

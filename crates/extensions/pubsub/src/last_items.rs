@@ -307,10 +307,15 @@ pub(crate) async fn send_visible(
         since,
     };
     send(engine, cx, LastItemOwners::VisibleTo(account.id, &groups), client).await;
-    if names.iter().any(|name| name == ns::LEGACY_BOOKMARKS)
-        && let Some(message) = legacy::last_bookmarks(cx, account).await
-    {
+    if !names.iter().any(|name| name == ns::LEGACY_BOOKMARKS) {
+        return;
+    }
+
+    let read = ItemRead::start(engine, cx);
+    if let Some(message) = legacy::last_bookmarks(cx, account).await {
         cx.send(message.to(session.jid.clone())).await;
+        let key = RecentNotifications::key(&account.jid, ns::LEGACY_BOOKMARKS);
+        read.finish(engine, cx, &session.jid, &[key]);
     }
 }
 
@@ -328,8 +333,7 @@ async fn send_filtered(
 ) {
     let to = client.jid;
     let all_items = client.since.map_or(Gap::LastItems, Gap::LastItemsSince);
-    let racing_items = Gap::recent_items(cx, Duration::ZERO);
-    let position = engine.recent_notifications.position();
+    let read = ItemRead::start(engine, cx);
 
     let mut items = load(engine, cx, owners, client).await;
     items.retain(|item| is_wanted(&item.from));
@@ -339,12 +343,32 @@ async fn send_filtered(
         .collect();
     deliver(engine, cx, to, items).await;
 
-    if engine.recent_notifications.includes_since(position, &keys) {
-        send_again(cx, to, racing_items);
-    }
+    read.finish(engine, cx, to, &keys);
     // This node does not see the notifications of a session that has moved away.
     if cx.session_node(to).is_some_and(|node| node != cx.node()) {
         send_again(cx, to, all_items);
+    }
+}
+
+/// Spans the reading and sending of last items, during which a newer notification can overtake them.
+pub(crate) struct ItemRead {
+    position: u64,
+    racing_items: Gap,
+}
+
+impl ItemRead {
+    pub(crate) fn start(engine: &Engine, cx: &Context) -> Self {
+        Self {
+            position: engine.recent_notifications.position(),
+            racing_items: Gap::recent_items(cx, Duration::ZERO),
+        }
+    }
+
+    /// Schedules a resync if any of the items that were sent, identified by `keys`, may have been overtaken.
+    pub(crate) fn finish(self, engine: &Engine, cx: &Context, client: &Jid, keys: &[u64]) {
+        if engine.recent_notifications.includes_since(self.position, keys) {
+            send_again(cx, client, self.racing_items);
+        }
     }
 }
 
