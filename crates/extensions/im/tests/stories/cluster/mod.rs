@@ -6,6 +6,7 @@ mod blocklist;
 mod chat;
 mod conflict;
 mod contacts;
+mod gap_priorities;
 mod interleaving;
 mod join_and_leave;
 mod late_writes;

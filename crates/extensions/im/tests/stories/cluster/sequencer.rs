@@ -432,7 +432,7 @@ async fn stored_but_unconfirmed() -> (ClusterHarness, Client, Client) {
 }
 
 /// Connects one of Juliet's devices, with carbons enabled.
-async fn device(cluster: &ClusterHarness, node: u64, resource: &str) -> Client {
+pub(crate) async fn device(cluster: &ClusterHarness, node: u64, resource: &str) -> Client {
     let mut client = cluster.harness(node).online(&format!("{JULIET}/{resource}")).await;
     client
         .sends("<iq type='set' id='c'><enable xmlns='urn:xmpp:carbons:2'/></iq>")
@@ -446,7 +446,7 @@ fn chat(to: &str, number: u32) -> String {
 }
 
 /// Runs the cluster until the client has `count` messages or the deadline passes, and returns their IDs.
-async fn wait_for_messages(cluster: &ClusterHarness, client: &mut Client, count: usize) -> Vec<String> {
+pub(crate) async fn wait_for_messages(cluster: &ClusterHarness, client: &mut Client, count: usize) -> Vec<String> {
     let mut received = messages(client);
     let arrival = async {
         while received.len() < count {
@@ -459,7 +459,7 @@ async fn wait_for_messages(cluster: &ClusterHarness, client: &mut Client, count:
 }
 
 /// Drains the client's stanzas and returns the IDs of its messages, including those inside carbons.
-fn messages(client: &mut Client) -> Vec<String> {
+pub(crate) fn messages(client: &mut Client) -> Vec<String> {
     std::iter::from_fn(|| client.next_stanza())
         .filter(|stanza| stanza.kind.name() == "message")
         .map(|stanza| unwrap_carbon(&stanza).map_or(stanza, |(_, message)| message))
