@@ -390,6 +390,9 @@ async fn read_missed(
 }
 
 /// Returns the stanza that live delivery would have given the session for this row, if any.
+///
+/// A row does not record its recipients, and priorities may have changed since it was routed. A session with carbons
+/// therefore gets a message that has no carbon at any non-negative priority, which RFC 6121 §8.5.2.1.1 allows.
 fn due_stanza(router: &Router, session: &Session, row: &StoredMessage) -> Option<Stanza> {
     let account = &session.account;
     let message = read_stored(account, row, router.storage.clock())?;
@@ -397,9 +400,12 @@ fn due_stanza(router: &Router, session: &Session, row: &StoredMessage) -> Option
         LogDirection::Sent => Carbon::Sent,
         LogDirection::Received => Carbon::Received,
     };
+    let has_carbons = session.has_carbons();
+    let is_copied =
+        has_carbons && message.from.as_ref() != Some(&session.jid) && should_carbon_copy(&message, direction);
     let has_highest_priority = || {
         let resources = router.session_table.resources(&account.jid);
-        session.accepts_messages() && resources.iter().all(|other| other.priority <= session.priority())
+        resources.iter().all(|other| other.priority <= session.priority())
     };
 
     if direction == Carbon::Received {
@@ -409,12 +415,12 @@ fn due_stanza(router: &Router, session: &Session, row: &StoredMessage) -> Option
             return None;
         }
         let to = message.to.as_ref().unwrap_or(&account.jid);
-        if *to == session.jid || !router.session_table.is_bound(to) && has_highest_priority() {
+        let is_candidate = session.accepts_messages() && !router.session_table.is_bound(to);
+        let ignores_priority = has_carbons && !is_copied;
+        if *to == session.jid || is_candidate && (ignores_priority || has_highest_priority()) {
             return Some(message);
         }
     }
-    let is_copied =
-        session.has_carbons() && message.from.as_ref() != Some(&session.jid) && should_carbon_copy(&message, direction);
     is_copied.then(|| direction.wrap(&message, &account.jid).to(session.jid.clone()))
 }
 
