@@ -1,7 +1,8 @@
 //! Presence, rosters and blocklists across nodes.
 
-use protocol::{Element, IqType, Kind, ns};
+use protocol::{Condition, Element, IqType, Kind, ns};
 use testkit::{
+    stanza_errors::send_expecting_error,
     test_cluster::ClusterHarness,
     test_router::{Client, jid},
 };
@@ -249,6 +250,45 @@ async fn contact_blocked_on_one_node_is_blocked_on_all() {
         .await;
     paris.receives("<message type='error' id='m' from='juliet@localhost' to='paris@localhost/church'><error type='cancel'>*</error></message>");
     phone.receives_nothing();
+}
+
+#[tokio::test]
+async fn block_is_enforced_and_pushed_by_node_that_cannot_read_blocklist() {
+    let cluster = ClusterHarness::open(2).await;
+    let mut desk = cluster.harness(1).client("juliet@localhost/desk").await;
+    let mut phone = cluster.harness(2).online("juliet@localhost/phone").await;
+    let mut paris = cluster.harness(2).online("paris@localhost/church").await;
+    phone
+        .sends("<iq type='get' id='l'><blocklist xmlns='urn:xmpp:blocking'/></iq>")
+        .await;
+    cluster.settle().await;
+    phone.skips();
+    paris.skips();
+
+    // The block commits before the outage, but node 2 only hears of it during the outage.
+    let block = "<block xmlns='urn:xmpp:blocking'><item jid='paris@localhost'/></block>";
+    cluster.cut(1, 2);
+    desk.sends(&format!("<iq type='set' id='b'>{block}</iq>")).await;
+    cluster.settle().await;
+    phone.receives_nothing();
+
+    let outage = async {
+        cluster.heal(1, 2);
+        cluster.settle().await;
+        phone.receives(&format!(
+            "<iq type='set' id='*' from='juliet@localhost' to='juliet@localhost/phone'>{block}</iq>"
+        ));
+
+        let message = "<message type='chat' to='juliet@localhost'><body>marry me</body></message>";
+        assert_eq!(
+            send_expecting_error(&mut paris, message).await,
+            Condition::ServiceUnavailable
+        );
+        cluster.settle().await;
+        phone.receives_nothing();
+        assert!(!phone.session.account.is_fresh(), "node 2 reloaded the blocklist");
+    };
+    cluster.without_profiles(Box::pin(outage)).await;
 }
 
 #[tokio::test]
