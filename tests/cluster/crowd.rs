@@ -93,13 +93,30 @@ impl Crowd {
     pub(crate) async fn reconnect(&self, fleet: &Fleet, server: usize, users: &[Jid]) -> Result<Vec<AckClient>> {
         let mut reconnected = Vec::new();
         for jid in users {
-            let mut user = fleet.go_online(server, jid.local().unwrap_or_default()).await?;
+            let (mut user, _) = fleet
+                .go_online_with_retries(server, jid.local().unwrap_or_default())
+                .await?;
             for room in self.rooms.iter() {
                 join_room(&mut user, room).await?;
             }
             reconnected.push(AckClient::enable(user).await?);
         }
         Ok(reconnected)
+    }
+
+    /// Asserts that the account `name` can query every room's archive through each active node.
+    pub(crate) async fn expect_readable_archives(&self, fleet: &Fleet, name: &str) -> Result<()> {
+        for node in fleet.active() {
+            let mut reader = TestUser::log_in(fleet.address(node)?, name, "reader").await?;
+            for room in self.rooms.iter() {
+                reader
+                    .query_archive(room)
+                    .await
+                    .with_context(|| format!("{room} through n{node}"))?;
+            }
+            reader.log_out().await?;
+        }
+        Ok(())
     }
 
     /// Waits for the talkers to finish. Those on surviving nodes must have all their messages acknowledged.

@@ -31,7 +31,7 @@ async fn node_partitioned_from_database_leaves_and_rejoins() -> Result<()> {
         fleet.wait_members(2, TIMEOUT).await?;
         all_exchange_messages(&mut users).await?;
         for user in &mut users {
-            query_archive(user).await?;
+            user.query_archive(&user.jid.to_bare()).await?;
         }
         // The readiness probe must steer load balancers to the other nodes.
         tokio::task::block_in_place(|| until_readiness(fleet.server(number)?, 503, "not ready"))?;
@@ -194,12 +194,4 @@ fn body_or_carbon(stanza: &Element) -> Option<String> {
         return body(stanza);
     };
     body(carbon.find("forwarded", ns::FORWARD)?.find("message", ns::CLIENT)?)
-}
-
-async fn query_archive(user: &mut TestUser) -> Result<()> {
-    let id = unique();
-    user.send(format!("<iq type='set' id='{id}'><query xmlns='{}'/></iq>", ns::MAM))
-        .await;
-    let is_result = |it: &Element| it.get("id") == Some(&id) && it.get("type") == Some("result");
-    user.expect("an archive page", TIMEOUT, is_result).await.map(drop)
 }

@@ -1,5 +1,6 @@
 //! Room failover: occupants on all nodes keep chatting while each node in turn goes down and returns. Occupants on
 //! surviving nodes must stay in their rooms and receive the same messages, all of which must be archived.
+//! The same holds while a node is partitioned from the database.
 //!
 //! The full-size run requires a release build:
 //! `HEARTH_CLUSTER_ROOMS=50 HEARTH_CLUSTER_OCCUPANTS=40 HEARTH_CLUSTER_LOSSES=6`. Add
@@ -22,8 +23,11 @@ use crate::{
     TIMEOUT,
     acked_messages::AckClient,
     crowd::{Crowd, wait_for_messages},
+    faults::Role,
     fleet::{Fleet, name},
     from_env,
+    net::Peer::{Database, Server},
+    network_fleet::NAMES,
     room_views::lift_limits,
     user::wait_until_all_unavailable,
 };
@@ -39,6 +43,8 @@ enum Loss {
     Drain,
     /// Killed and immediately restarted.
     Crash,
+    /// Partitioned from the database, but not from its peers or clients. Requires a private network.
+    DatabasePartition,
 }
 
 const LOSSES: [Loss; 3] = [Loss::Kill, Loss::Drain, Loss::Crash];
@@ -71,8 +77,37 @@ async fn rooms_survive_node_loss_under_traffic() -> Result<()> {
     fleet.finish()
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn leader_partitioned_from_database_hands_over_its_rooms() -> Result<()> {
+    partition_room_owner_from_database(Role::Leader).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn follower_partitioned_from_database_hands_over_its_rooms() -> Result<()> {
+    partition_room_owner_from_database(Role::Follower).await
+}
+
+async fn partition_room_owner_from_database(role: Role) -> Result<()> {
+    let names = &NAMES[..NODES];
+    let mut fleet = Fleet::prepare_on_network(NODES)?;
+    fleet.start_all()?;
+    fleet.add_accounts(names)?;
+    lift_limits(&fleet)?;
+    fleet.form_cluster(&[]).await?;
+    // Each node owns one room.
+    let mut crowd = Crowd::set_up(&fleet, NODES, names).await?;
+
+    let victim = match role {
+        Role::Leader => fleet.leader()?,
+        Role::Follower => fleet.follower()?,
+    };
+    crowd.survive(&mut fleet, Loss::DatabasePartition, victim).await?;
+    crowd.expect_all_archived(&fleet)?;
+    fleet.finish()
+}
+
 impl Crowd {
-    /// Takes a node down under traffic, then restarts it and reconnects its users. Returns the time until all other
+    /// Takes a node down under traffic, then brings it back and reconnects its users. Returns the time until all other
     /// occupants had seen them leave.
     async fn survive(&mut self, fleet: &mut Fleet, loss: Loss, victim: usize) -> Result<Duration> {
         let resource = name(victim);
@@ -92,7 +127,18 @@ impl Crowd {
         take_down(fleet, loss, victim)?;
         let mut detection_time =
             wait_until_all_unavailable(slice::from_mut(&mut listener.user), &gone, start_time).await?;
-        fleet.restart(victim)?;
+        match loss {
+            Loss::Kill | Loss::Drain | Loss::Crash => fleet.restart(victim)?,
+            Loss::DatabasePartition => {
+                // Talkers cycle through the rooms and wait for each echo, so a single silent room would stop them all.
+                wait_for_messages(&mut listener.user, MESSAGES).await?;
+                let reader = listener.user.jid.local().context("JID has no localpart")?;
+                self.expect_readable_archives(fleet, reader).await?;
+
+                fleet.net()?.heal(Server(victim), Database)?;
+                fleet.include(victim);
+            }
+        }
         fleet.wait_members(NODES, TIMEOUT).await?;
         let reconnected = self.reconnect(fleet, victim, &returning).await?;
         wait_for_messages(&mut listener.user, MESSAGES).await?;
@@ -121,6 +167,10 @@ fn take_down(fleet: &mut Fleet, loss: Loss, victim: usize) -> Result<()> {
         Loss::Crash => {
             fleet.kill(victim);
             fleet.restart(victim)?;
+        }
+        Loss::DatabasePartition => {
+            fleet.net()?.cut(Server(victim), Database)?;
+            fleet.exclude(victim);
         }
     }
     Ok(())

@@ -304,6 +304,18 @@ impl TestUser {
         Ok(())
     }
 
+    /// Requests the first page of an account's or a room's archive (XEP-0313) and waits for the query to succeed.
+    pub(crate) async fn query_archive(&mut self, archive: &Jid) -> Result<()> {
+        let id = unique();
+        self.send(format!(
+            "<iq type='set' id='{id}' to='{archive}'><query xmlns='{}'/></iq>",
+            ns::MAM
+        ))
+        .await;
+        let is_result = |it: &Element| it.get("id") == Some(&id) && it.get("type") == Some("result");
+        self.expect("an archive page", TIMEOUT, is_result).await.map(drop)
+    }
+
     /// Sends a message to a user who has blocked this one and waits for the bounce.
     pub(crate) async fn expect_bounce_from(&mut self, other: &Self) -> Result<()> {
         self.send(chat(&other.jid, &unique())).await;
