@@ -318,6 +318,26 @@ impl Fleet {
             .collect()
     }
 
+    /// Waits until a node has noticed that a session's connection dropped, and holds the session for resumption.
+    pub(crate) async fn wait_disconnected(&self, number: usize, jid: &Jid) -> Result<()> {
+        let start_time = Instant::now();
+        loop {
+            let printed = self.run(number, &["session", "list", "--json"])?;
+            let rows: Vec<serde_json::Value> = serde_json::from_str(&printed)?;
+            if rows
+                .iter()
+                .any(|row| row["jid"] == jid.as_str() && row["is_connected"] == false)
+            {
+                return Ok(());
+            }
+            ensure!(
+                start_time.elapsed() < crate::TIMEOUT,
+                "{jid} is not awaiting resumption: {printed}"
+            );
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    }
+
     /// Waits until all active nodes list the same `count` members and exactly one leader.
     pub(crate) async fn wait_members(&self, count: usize, time_limit: Duration) -> Result<()> {
         let what = format!("{count} members on every node");

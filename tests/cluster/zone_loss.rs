@@ -6,8 +6,9 @@
 
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 use protocol::Element;
+use testkit::sm_client::SmClient;
 use tokio::{task::block_in_place, time::sleep};
 
 use crate::{
@@ -15,7 +16,7 @@ use crate::{
     acked_messages::AckClient,
     faults::Role,
     fleet::Fleet,
-    from_env,
+    from_env, resume,
     user::{all_exchange_messages, body, expect_only_lost, wait_until_all_unavailable},
 };
 
@@ -49,7 +50,7 @@ async fn lose_zone(role: Role) -> Result<()> {
     let mut database = fleet.use_postgres_pair()?;
     fleet.bootstrap(&USERS).await?;
     sleep(WARM_UP).await;
-    let (mut users, all_jids) = fleet.log_in_contacts(&USERS).await?;
+    let (mut users, mut all_jids) = fleet.log_in_contacts(&USERS).await?;
     all_exchange_messages(&mut users).await?;
 
     let victim = match role {
@@ -63,11 +64,22 @@ async fn lose_zone(role: Role) -> Result<()> {
     let mut other = AckClient::enable(users.remove(0)).await?;
     let marks = [one.user.mark(), other.user.mark()];
 
+    // Romeo's phone disconnects from one survivor before the loss, and resumes on the other afterwards.
+    let surviving_nodes: Vec<_> = fleet.active().filter(|node| *node != victim).collect();
+    let mut writer = AckClient::go_online(fleet.address(surviving_nodes[1])?, "juliet", "balcony").await?;
+    let phone = resume::go_online(fleet.address(surviving_nodes[0])?)
+        .await?
+        .drop_connection();
+    fleet.wait_disconnected(surviving_nodes[0], &phone.jid).await?;
+    writer.send_tracked(&phone.jid).await;
+    writer.expect_acknowledged(TIMEOUT).await?;
+
     block_in_place(|| database.primary().freeze())?;
     fleet.power_off(victim)?;
     // Send once before the survivors are fenced, and once while they are.
     for _ in 0..2 {
         send_both_ways(&mut one, &mut other).await;
+        writer.send_tracked(&phone.jid).await;
         sleep(PROMOTION_DELAY / 2).await;
     }
     block_in_place(|| database.promote())?;
@@ -85,6 +97,11 @@ async fn lose_zone(role: Role) -> Result<()> {
     fleet.wait_members(survivors.len(), TIMEOUT).await?;
     wait_until_all_unavailable(&mut survivors, &lost_jids, promoted_at).await?;
     all_exchange_messages(&mut survivors).await?;
+
+    let mut phone = resume::resume(phone, fleet.address(surviving_nodes[1])?).await?;
+    writer.send_tracked(&phone.jid).await;
+    expect_backlog(&mut writer, &mut phone).await?;
+    all_jids.push(phone.jid.clone());
     expect_only_lost(&mut survivors, &marks, &lost_jids, &all_jids).await?;
     fleet.finish()
 }
@@ -92,6 +109,29 @@ async fn lose_zone(role: Role) -> Result<()> {
 async fn send_both_ways(one: &mut AckClient, other: &mut AckClient) {
     one.send_tracked(&other.user.jid).await;
     other.send_tracked(&one.user.jid).await;
+}
+
+/// Asserts that the resumed stream delivers all of the writer's messages in order.
+async fn expect_backlog(writer: &mut AckClient, phone: &mut SmClient) -> Result<()> {
+    writer.expect_acknowledged(TIMEOUT).await?;
+    let sent: Vec<_> = writer.acknowledged_bodies().map(str::to_owned).collect();
+
+    let mut received = Vec::new();
+    while received.last() != sent.last() {
+        // G3 allows redelivery after a fault, so only the first copy counts.
+        if let Some(text) = body(&phone.stanza().await)
+            && sent.contains(&text)
+            && !received.contains(&text)
+        {
+            received.push(text);
+        }
+    }
+    ensure!(
+        received == sent,
+        "{} received {received:?} instead of {sent:?}",
+        phone.jid
+    );
+    Ok(())
 }
 
 async fn expect_all_delivered(sender: &mut AckClient, recipient: &mut AckClient) -> Result<()> {
