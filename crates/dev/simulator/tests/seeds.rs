@@ -99,6 +99,7 @@ mod regressions {
         owner_rejoins_during_adoption_scan: "60888",
         room_messages_precede_join: "61038",
         unblock_after_move_to_restarted_node: "61355",
+        leader_leaves_during_database_stall: "80125",
     }
 }
 

@@ -15,6 +15,7 @@
 #![allow(clippy::unwrap_used)]
 
 mod dead_leader;
+mod handover;
 mod history;
 mod network;
 #[path = "../../../tests/integration/simulation/random.rs"]
