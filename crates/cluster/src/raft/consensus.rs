@@ -45,8 +45,8 @@ pub(crate) enum RaftProposeError {
     /// This node is not the leader.
     #[error("this node is not the leader")]
     NotLeader,
-    /// This node's Raft instance has shut down.
-    #[error("Raft instance has shut down")]
+    /// This node's Raft instance has shut down or handed over leadership.
+    #[error("Raft instance no longer accepts proposals")]
     Stopped,
 }
 
@@ -57,7 +57,7 @@ pub(crate) struct Consensus {
     pub(super) raft: Raft,
     pub(super) store: Arc<Store>,
     pub(super) rounds: Arc<Rounds>,
-    proposals: Proposals,
+    pub(super) proposals: Proposals,
     incoming_snapshot: IncomingSnapshot,
     /// Set while a configuration change is in progress.
     pub(super) is_reconfiguring: AtomicBool,

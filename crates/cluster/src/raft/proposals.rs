@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use openraft::error::{ClientWriteError, RaftError};
 use tokio::sync::{mpsc, oneshot};
+use tokio::task::AbortHandle;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::{Raft, RaftProposeError};
@@ -33,18 +34,26 @@ struct Proposal {
 }
 
 /// Handle to the proposal queue. Dropping it stops the batching task.
-pub(super) struct Proposals(mpsc::Sender<Proposal>);
+pub(super) struct Proposals {
+    sender: mpsc::Sender<Proposal>,
+    task: AbortHandle,
+}
 
 impl Proposals {
     pub(super) fn start(raft: Raft) -> Self {
         let (sender, receiver) = mpsc::channel(QUEUE_CAPACITY);
-        tokio::spawn(run(raft, receiver));
-        Self(sender)
+        let task = tokio::spawn(run(raft, receiver)).abort_handle();
+        Self { sender, task }
+    }
+
+    /// Fails all queued and future proposals with [`RaftProposeError::Stopped`].
+    pub(super) fn stop(&self) {
+        self.task.abort();
     }
 
     pub(super) async fn propose(&self, Batch { commands }: Batch) -> ProposalResult {
         let (reply, result) = oneshot::channel();
-        self.0
+        self.sender
             .send(Proposal { commands, reply })
             .await
             .map_err(|_| RaftProposeError::Stopped)?;

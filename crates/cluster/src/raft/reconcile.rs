@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use openraft::{ChangeMembers, EmptyNode};
+use openraft::{ChangeMembers, EmptyNode, RaftMetrics};
 use tokio::time::Instant;
 
 use super::Consensus;
@@ -17,6 +17,9 @@ use crate::{NodeId, clock};
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout for a leadership handover.
 const HANDOVER_TIMEOUT: Duration = Duration::from_secs(1);
+/// Timeout for the voters to receive a departing leader's last entries. The sum with `LEADER_TIMEOUT` must stay below
+/// the 1.5 s after which they start elections of their own.
+const DRAIN_TIMEOUT: Duration = Duration::from_millis(500);
 /// Interval for checking whether another change has finished.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// Maximum lag, in log entries, for a node to be eligible as a voter.
@@ -80,8 +83,8 @@ impl Consensus {
         self.is_reconfiguring.store(false, Ordering::Release);
     }
 
-    /// Hands over leadership by removing this node from the voter set. Returns the intended successor, or `None` if the
-    /// handover is not possible.
+    /// Hands over leadership by removing this node from the voter set. Returns the intended successor, which can win
+    /// an election after `LEADER_TIMEOUT`, or `None` if the handover is not possible.
     pub(crate) async fn hand_over(&self) -> Option<NodeId> {
         // Exclude concurrent configuration changes.
         if self.is_reconfiguring.swap(true, Ordering::AcqRel) {
@@ -120,7 +123,25 @@ impl Consensus {
         };
         // After a successful handover, this node must make no further changes.
         self.is_reconfiguring.store(new_leader.is_some(), Ordering::Release);
+        if new_leader.is_some() {
+            self.stop_leading().await;
+        }
         new_leader
+    }
+
+    /// Stops sending heartbeats and new entries, and waits for the voters to catch up, so that none rejects the
+    /// successor for having a shorter log.
+    ///
+    /// COMPAT(openraft, 0.9): a leader that is demoted to learner keeps leading, and voters reject all candidates while
+    /// they hear from it.
+    async fn stop_leading(&self) {
+        self.proposals.stop();
+        self.raft.runtime_config().heartbeat(false);
+
+        let wait = self.raft.wait(Some(DRAIN_TIMEOUT));
+        if let Err(error) = wait.metrics(is_log_replicated, "handover").await {
+            tracing::debug!(target: "cluster", %error, "failed to replicate the log before the handover");
+        }
     }
 
     async fn apply_change(&self, change: Change) -> Result<(), String> {
@@ -188,4 +209,15 @@ impl Consensus {
             .copied()
             .collect()
     }
+}
+
+/// Returns `true` if every voter has this node's whole log, or if this node is no longer the leader.
+fn is_log_replicated(metrics: &RaftMetrics<u64, EmptyNode>) -> bool {
+    let Some(replication) = &metrics.replication else {
+        return true;
+    };
+    metrics.membership_config.voter_ids().all(|voter| {
+        let matched = replication.get(&voter).copied().flatten();
+        matched.map(|log_id| log_id.index) >= metrics.last_log_index
+    })
 }
