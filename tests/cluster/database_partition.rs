@@ -130,6 +130,8 @@ async fn log_in_with_carbons(fleet: &Fleet, name: &str, nodes: &[usize]) -> Resu
         .await;
         let is_result = |it: &Element| it.get("id") == Some(&id) && it.get("type") == Some("result");
         user.expect("carbons to be enabled", TIMEOUT, is_result).await?;
+        // Catch up as real clients do. The query waits until every node routes carbons to this session (G2).
+        user.query_archive(&user.jid.to_bare()).await?;
         devices.push(AckClient::enable(user).await?);
     }
     Ok(devices)
