@@ -42,7 +42,12 @@ async fn session_can_return_before_old_node_has_handled_move() {
     let (mut juliet, ()) = tokio::join!(cluster.resume_unsettled(&moved, 3, 2), late_frames);
     romeo.sends(&numbered(2)).await;
     cluster.settle().await;
-    assert_eq!(ids(&mut juliet), ["1", "2"]);
+
+    // A replay that became due during the move holds back new messages until the client's first read requests it.
+    let mut received = ids(&mut juliet);
+    cluster.settle().await;
+    received.extend(ids(&mut juliet));
+    assert_eq!(received, ["1", "2"]);
 }
 
 #[tokio::test]
