@@ -227,17 +227,23 @@ async fn concurrent_changes_on_two_nodes_are_both_kept() {
     }
 }
 
-#[tokio::test]
-async fn contact_blocked_on_one_node_is_blocked_on_all() {
-    let cluster = ClusterHarness::open(2).await;
-    let mut desk = cluster.harness(1).online("juliet@localhost/desk").await;
+/// Connects Juliet's phone to node 2, and requests the blocklist so that it receives pushes (XEP-0191 §3.3).
+async fn phone_with_blocklist(cluster: &ClusterHarness) -> Client {
     let mut phone = cluster.harness(2).online("juliet@localhost/phone").await;
-    let mut paris = cluster.harness(2).online("paris@localhost/church").await;
     phone
         .sends("<iq type='get' id='l'><blocklist xmlns='urn:xmpp:blocking'/></iq>")
         .await;
     cluster.settle().await;
     phone.skips();
+    phone
+}
+
+#[tokio::test]
+async fn contact_blocked_on_one_node_is_blocked_on_all() {
+    let cluster = ClusterHarness::open(2).await;
+    let mut desk = cluster.harness(1).online("juliet@localhost/desk").await;
+    let mut paris = cluster.harness(2).online("paris@localhost/church").await;
+    let mut phone = phone_with_blocklist(&cluster).await;
     desk.sends("<iq type='set' id='b'><block xmlns='urn:xmpp:blocking'><item jid='paris@localhost'/></block></iq>")
         .await;
     cluster.settle().await;
@@ -256,13 +262,8 @@ async fn contact_blocked_on_one_node_is_blocked_on_all() {
 async fn block_is_enforced_and_pushed_by_node_that_cannot_read_blocklist() {
     let cluster = ClusterHarness::open(2).await;
     let mut desk = cluster.harness(1).client("juliet@localhost/desk").await;
-    let mut phone = cluster.harness(2).online("juliet@localhost/phone").await;
     let mut paris = cluster.harness(2).online("paris@localhost/church").await;
-    phone
-        .sends("<iq type='get' id='l'><blocklist xmlns='urn:xmpp:blocking'/></iq>")
-        .await;
-    cluster.settle().await;
-    phone.skips();
+    let mut phone = phone_with_blocklist(&cluster).await;
     paris.skips();
 
     // The block commits before the outage, but node 2 only hears of it during the outage.

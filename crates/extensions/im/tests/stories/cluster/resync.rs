@@ -12,6 +12,14 @@ async fn resync(cluster: &ClusterHarness, node: u64) {
     cx.resync().run(&cx).await.expect("database call should succeed");
 }
 
+/// Makes the client's node read its account's profile again, without pushing any changes.
+async fn reload_profile(cluster: &ClusterHarness, node: u64, client: &Client) {
+    let router = &cluster.harness(node).router;
+    let account = &client.session.account;
+    router.accounts().reload_profile(account.jid.as_str());
+    account.profile(router.storage()).await.expect("profile should load");
+}
+
 /// Sends an IQ set from Juliet on node 1 and drops the resulting frames, so that node 2 misses the change.
 async fn set_during_partition(cluster: &ClusterHarness, payload: &str) {
     cluster.cut(1, 2);
@@ -131,14 +139,7 @@ async fn list_change_is_pushed_once_whether_its_notice_is_prompt_late_or_lost() 
             }
 
             // An unrelated reload must not hide the change from the resync.
-            let router = &cluster.harness(2).router;
-            router.accounts().reload_profile("juliet@localhost");
-            phone
-                .session
-                .account
-                .profile(router.storage())
-                .await
-                .expect("profile should load");
+            reload_profile(&cluster, 2, &phone).await;
             resync(&cluster, 2).await;
             phone.waits_for_stanza().await;
             let push = phone.next_stanza().expect("a push should arrive").to_xml();
@@ -404,14 +405,7 @@ async fn many_roster_changes_that_crashed_former_node_had_not_pushed_are_pushed(
     cluster.heal(3, 1);
 
     // Node 1 caches the changes, and crashes before a resync has pushed them.
-    let router = &cluster.harness(1).router;
-    router.accounts().reload_profile("juliet@localhost");
-    phone
-        .session
-        .account
-        .profile(router.storage())
-        .await
-        .expect("profile should load");
+    reload_profile(&cluster, 1, &phone).await;
     let mut moved = cluster.resume(&phone, 1, 2).await;
     cluster.kill(1).await;
 
