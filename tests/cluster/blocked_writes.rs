@@ -63,6 +63,15 @@ async fn block_writes(inject: &str, heal: &str, reason: &str) -> Result<()> {
     fleet.go_online_with_retries(1, "nurse").await?;
     ensure!(romeo.acknowledged() == 0, "acknowledged without a commit");
 
+    let check_names_reason = || {
+        let error = server.home().hearth(&["check"], "").err().context("the check passed")?;
+        let printed = format!("{error:#}");
+        ensure!(printed.contains(reason), "{printed}");
+        ensure!(!printed.contains("is reachable; accounts"), "{printed}");
+        Ok(())
+    };
+    block_in_place(|| until(check_names_reason))?;
+
     database.query(heal)?;
     romeo.expect_acknowledged(TIMEOUT).await?;
     block_in_place(|| until_readiness(server, 200, "ready"))?;

@@ -80,6 +80,41 @@ async fn chat_continues_across_login_logout_and_resumption() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn commands_report_outage_while_database_is_stopped() -> Result<()> {
+    let mut database = block_in_place(|| Server::start(Kind::Postgres, Durability::Relaxed))?;
+    let mut fleet = Fleet::prepare_on(&database.url(), 3)?;
+    fleet.bootstrap(&["romeo", "juliet"]).await?;
+    tokio::time::sleep(POLL_TIME).await;
+    fleet.go_online(1, "romeo").await?.log_out().await?;
+    block_in_place(|| database.stop())?;
+    block_in_place(|| until_readiness(fleet.server(1)?, 200, "degraded"))?;
+
+    let expect_failure = |arguments: &[&str], expected: &str| -> Result<String> {
+        let result = block_in_place(|| fleet.run(1, arguments));
+        let error = result.err().with_context(|| format!("{arguments:?} succeeded"))?;
+        let printed = format!("{error:#}");
+        ensure!(printed.contains(expected), "{printed}");
+        Ok(printed)
+    };
+    let check = expect_failure(&["check"], "the server is running, but cannot use the database")?;
+    ensure!(check.contains("in use by this node"), "{check}");
+    ensure!(!check.contains("kill it"), "{check}");
+    expect_failure(&["health"], "degraded: database")?;
+    expect_failure(&["health", "--json"], r#""status": "degraded""#)?;
+    expect_failure(&["status"], "DEGRADED: database")?;
+    expect_failure(&["status", "--json"], r#""is_degraded": true"#)?;
+    // An unreadable host list must not be mistaken for an empty one.
+    expect_failure(&["account", "lock", "romeo"], "failed to list the hosts")?;
+    let warnings = block_in_place(|| fleet.run(1, &["warning", "list"]))?;
+    ensure!(warnings.contains("cannot use the database"), "{warnings}");
+    ensure!(!warnings.contains("check the database's load"), "{warnings}");
+
+    block_in_place(|| database.restart())?;
+    block_in_place(|| until_readiness(fleet.server(1)?, 200, "ready"))?;
+    fleet.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn node_that_lost_database_first_distrusts_its_cache() -> Result<()> {
     let mut fleet = Fleet::prepare_on_network(3)?;
     (1..=2).try_for_each(|number| fleet.restart(number))?;

@@ -61,6 +61,9 @@ async fn dead_synchronous_standby_is_reported_and_connections_do_not_pile_up() -
     fleet.go_online_with_retries(1, "juliet").await?;
     let warnings = r#"hearth_warnings{server="n1",subject="failover",severity="warning"}"#;
     block_in_place(|| until_metric(fleet.server(1)?, warnings, 1))?;
+    let check = block_in_place(|| fleet.run(1, &["check"]));
+    let check = format!("{:#}", check.err().context("the check passed")?);
+    ensure!(check.contains("waiting for a synchronous standby"), "{check}");
 
     block_in_place(|| pair.standby().restart())?;
     romeo.expect_acknowledged(TIMEOUT).await?;

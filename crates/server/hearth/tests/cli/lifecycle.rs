@@ -190,6 +190,8 @@ fn health_succeeds_only_while_server_runs() {
     assert_eq!(home.hearth(&["health"]).done(), "ready\n");
     server.stop();
     home.hearth(&["health"]).failed(1, "not ready: no server is responding");
+    let stopped = home.hearth(&["health", "--json"]);
+    assert!(stopped.out.contains(r#""status": "not ready""#), "{stopped:?}");
 }
 
 /// PostgreSQL emits a notice when the tables already exist. Filtering it out must not swallow the next log line.
