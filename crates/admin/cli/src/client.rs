@@ -180,9 +180,17 @@ impl Client {
     /// Returns the domains of all hosts, starting with the default host.
     ///
     /// # Errors
-    /// Fails if the server does not respond.
+    /// Fails if the server does not respond or cannot read the database.
     pub async fn hosts(&mut self) -> Result<Vec<String>, Failure> {
-        Ok(self.call(&ShowServer {}).await?.hosts)
+        let server = self.call(&ShowServer {}).await?;
+        if server.hosts.is_empty()
+            && let Some(reason) = server.database_problem()
+        {
+            return Err(Failure::Operation(format!(
+                "failed to list the hosts: database: {reason}"
+            )));
+        }
+        Ok(server.hosts)
     }
 
     /// Returns `chosen`, defaulting to all hosts.

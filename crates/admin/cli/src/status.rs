@@ -1,5 +1,7 @@
 //! The `hearth status` command.
 
+use std::time::Duration;
+
 use backup::operations::{LastBackup, ReadLastBackup};
 use clap::Args;
 use jiff::Timestamp;
@@ -17,6 +19,8 @@ use crate::{Client, Commands, Failure, tree::CustomCommand};
 
 /// Maximum lines per section, so that the report fits on one screen.
 const MAX_LINES: usize = 6;
+/// Timeout for fetching the [`Details`] while the server reports a database problem.
+const OUTAGE_TIMEOUT: Duration = Duration::from_secs(3);
 
 pub(crate) fn declare(commands: &mut Commands) {
     commands.add_custom::<Status>();
@@ -33,9 +37,20 @@ struct Report {
     /// Reasons for exiting with status 1.
     problems: Vec<&'static str>,
     server: Server,
+    warnings: Vec<DescribedWarning>,
+    /// `None` if a database outage prevents fetching them.
+    #[serde(flatten)]
+    details: Option<Details>,
+}
+
+/// The part of the status that requires the database.
+#[derive(Serialize)]
+struct Details {
     nodes: Vec<Node>,
     sessions: u64,
-    warnings: Vec<DescribedWarning>,
+    /// Explains why the session count is incomplete.
+    #[serde(skip)]
+    sessions_note: Option<String>,
     self_test: SelfTest,
     backup: LastBackup,
 }
@@ -45,25 +60,59 @@ impl CustomCommand for Status {
 
     async fn run(self, client: &mut Client) -> Result<(), Failure> {
         client.require_running()?;
+        let server = client.call(&ShowServer {}).await?;
+        let warnings = client.call(&ListWarnings {}).await?.warnings;
+        // This must be the last request, because a timeout leaves the connection unusable.
+        let details = if server.database_problem().is_some() {
+            let details = tokio::time::timeout(OUTAGE_TIMEOUT, Details::fetch(client)).await;
+            details.ok().and_then(Result::ok)
+        } else {
+            Some(Details::fetch(client).await?)
+        };
+
+        let note = match &details {
+            Some(details) => details.sessions_note.clone(),
+            None => Some("nodes, sessions, self-test and backup are omitted until the database returns".to_owned()),
+        };
+        let mut report = Report {
+            problems: Vec::new(),
+            server,
+            warnings,
+            details,
+        };
+        report.problems = report.problems();
+        client.output.print(&report, report.printout().with_note(note))
+    }
+}
+
+impl Details {
+    async fn fetch(client: &mut Client) -> Result<Self, Failure> {
         let sessions = ListSessions {
             page: Page::first(1),
             ..ListSessions::default()
         };
         let sessions = client.call(&sessions).await?;
-        let mut report = Report {
-            problems: Vec::new(),
-            server: client.call(&ShowServer {}).await?,
-            nodes: client.call(&ListNodes {}).await?.nodes,
+        let mut nodes = client.call(&ListNodes {}).await?.nodes;
+        nodes.sort_by(|a, b| a.name.cmp(&b.name));
+        let self_test = client.call(&ReadSelfTest {}).await?;
+        let backup = client.call(&ReadLastBackup {}).await?;
+        Ok(Self {
+            nodes,
             sessions: sessions.total,
-            warnings: client.call(&ListWarnings {}).await?.warnings,
-            self_test: client.call(&ReadSelfTest {}).await?,
-            backup: client.call(&ReadLastBackup {}).await?,
-        };
+            sessions_note: sessions.incomplete_note().map(|note| format!("sessions: {note}")),
+            self_test,
+            backup,
+        })
+    }
 
-        report.nodes.sort_by(|a, b| a.name.cmp(&b.name));
-        report.problems = report.problems();
-        let note = sessions.incomplete_note().map(|note| format!("sessions: {note}"));
-        client.output.print(&report, report.printout().with_note(note))
+    fn lines(&self) -> Vec<String> {
+        let sections = [
+            section("Nodes", self.nodes.iter().map(format_node), "only this one"),
+            section("Sessions", [self.sessions.to_string()], ""),
+            section("Self-test", format_self_test(&self.self_test), "none yet"),
+            section("Last backup", format_backup(&self.backup), ""),
+        ];
+        sections.concat()
     }
 }
 
@@ -78,8 +127,9 @@ impl Report {
         let problems = [
             (!self.server.not_ready.is_empty()).then_some(readiness),
             has_serious_warning.then_some("there are serious warnings: see hearth warning list"),
-            self.self_test
-                .has_serious_failure()
+            self.details
+                .as_ref()
+                .is_some_and(|details| details.self_test.has_serious_failure())
                 .then_some("the self-test failed: see hearth self-test show"),
         ];
         problems.into_iter().flatten().collect()
@@ -98,14 +148,16 @@ impl Report {
             .not_ready
             .iter()
             .map(|check| format!("{state}: {}: {}", check.part, check.reason));
+        let no_hosts = if server.database_problem().is_some() {
+            "unknown"
+        } else {
+            "none"
+        };
         let sections = [
             section("Hearth", [version], ""),
             section("Ready", not_ready, "yes"),
-            section("Hosts", server.hosts.iter().cloned(), "none"),
-            section("Nodes", self.nodes.iter().map(format_node), "only this one"),
-            section("Sessions", [self.sessions.to_string()], ""),
-            section("Self-test", format_self_test(&self.self_test), "none yet"),
-            section("Last backup", format_backup(&self.backup), ""),
+            section("Hosts", server.hosts.iter().cloned(), no_hosts),
+            self.details.as_ref().map_or_else(Vec::new, Details::lines),
             section(
                 "Certificates",
                 server.certificates.iter().map(format_certificate),

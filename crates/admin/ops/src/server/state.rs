@@ -1,6 +1,6 @@
 //! Status of the running node, and the interface through which operations query it.
 
-use std::{net::IpAddr, sync::Arc};
+use std::{net::IpAddr, sync::Arc, time::Duration};
 
 use arc_swap::ArcSwap;
 use futures_util::future::BoxFuture;
@@ -8,6 +8,11 @@ use storage::Storage;
 
 use super::SelfTestStep;
 use crate::{Role, access::ConsoleSettings, certificates::Expiry, operation::prelude::*, server::Finding};
+
+/// The [`NotReady::part`] under which the node reports database problems.
+const DATABASE_PART: &str = "database";
+/// Timeout for reading the hosts during a known database outage. It must stay well below that of `hearth health`.
+const OUTAGE_READ_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Show the server's version, hosts, listeners and certificates.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
@@ -98,10 +103,61 @@ impl Operation for ShowServer {
             // The problem can name peers, so neither host administrators nor the unauthenticated `/readyz` get it.
             check.reason = format!("{}: {problem}", check.reason);
         }
-        Ok(Server {
-            database: cx.storage.kind().name().to_owned(),
-            hosts: cx.domains().await?,
-            ..server
+
+        server.database = cx.storage.kind().name().to_owned();
+        if matches!(cx.actor, Actor::Local { .. }) {
+            add_hosts_if_readable(cx, &mut server).await;
+        } else {
+            server.hosts = cx.domains().await?;
+        }
+        Ok(server)
+    }
+}
+
+/// Fills in the hosts, or else leaves them empty and ensures that the status names a database problem.
+///
+/// Local commands diagnose outages from this status, so it must not depend on the database.
+async fn add_hosts_if_readable(cx: Call<'_>, server: &mut Server) {
+    if server.database_problem().is_some() {
+        if let Ok(Ok(hosts)) = tokio::time::timeout(OUTAGE_READ_TIMEOUT, cx.domains()).await {
+            server.hosts = hosts;
+        }
+        return;
+    }
+
+    match cx.domains().await {
+        Ok(hosts) => server.hosts = hosts,
+        // The periodic readiness probe has not noticed the outage yet.
+        Err(error) => {
+            server.is_degraded |= server.not_ready.is_empty();
+            server.not_ready.push(NotReady {
+                part: DATABASE_PART.to_owned(),
+                reason: error.to_string(),
+            });
+        }
+    }
+}
+
+impl Server {
+    /// Returns the reason if the node cannot read from or commit to the database.
+    #[must_use]
+    pub fn database_problem(&self) -> Option<&str> {
+        let problem = self.not_ready.iter().find(|check| check.part == DATABASE_PART)?;
+        Some(problem.reason.as_str())
+    }
+
+    /// Returns the [database problem](Self::database_problem) as a finding, with advice.
+    #[must_use]
+    pub fn database_finding(&self) -> Option<Finding> {
+        let reason = self.database_problem()?;
+        Some(Finding {
+            severity: "bad",
+            subject: text!("database"),
+            message: text!("the server is running, but cannot use the database: {reason}"),
+            advice: Some(text!(
+                "fix the database (see Troubleshooting in the manual); avoid restarting nodes, because they \
+                 recover automatically"
+            )),
         })
     }
 }

@@ -9,7 +9,7 @@ use storage::AccountId;
 use crate::{
     Services,
     certificates::Severity,
-    cluster::{ClusterSummary, FailedNode, NodeState, SlowNode},
+    cluster::{ClusterSummary, FailedNode, NodeState, SlowCause, SlowNode},
     lookup::find_account,
     operation::prelude::*,
     server::{Finding, HealthWarnings},
@@ -65,8 +65,18 @@ impl Operation for ReadWarnings {
             Some(account) => cx.storage.dismissed_warnings().list(account).await?,
             None => Vec::new(),
         };
-        let health = cx.server.live.health_warnings();
-        Ok(WarningList::new(cx.clustering.summary().await, health, &dismissed))
+        let mut summary = cx.clustering.summary().await;
+        let mut health = cx.server.live.health_warnings();
+
+        let server = cx.server.live.info();
+        if let Some(outage) = server.database_finding() {
+            // Database latency is only a symptom of the outage, and its advice would mislead.
+            summary
+                .slow
+                .retain(|node| node.slowness.bottleneck != SlowCause::Database);
+            health.findings.insert(0, (server.node, outage));
+        }
+        Ok(WarningList::new(summary, health, &dismissed))
     }
 }
 
@@ -459,7 +469,7 @@ mod tests {
             name: "chat2".to_owned(),
             link_name: "chat2".to_owned(),
             slowness: crate::cluster::Slow {
-                bottleneck: crate::cluster::SlowCause::Cpu,
+                bottleneck: SlowCause::Cpu,
                 since: time(since),
             },
         })
