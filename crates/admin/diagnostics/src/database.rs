@@ -10,7 +10,7 @@ use ops::cluster::CLUSTER_ENABLED;
 use storage::{Options, SchemaStatus, Storage, StorageError};
 use tokio::net::TcpStream;
 
-use super::{Database, Deployment, Finding, will_be_created};
+use super::{Database, Deployment, Finding, Level, ServerStatus, will_be_created};
 
 const SUBJECT: StaticText = StaticText("database");
 
@@ -32,7 +32,34 @@ pub(super) struct DatabaseReport {
     pub(super) findings: Vec<Finding>,
 }
 
-pub(super) async fn check(deployment: &Deployment, is_running: bool) -> DatabaseReport {
+/// Probes the database. The running node's diagnosis takes precedence, because only the node can tell that its commits
+/// are blocked.
+pub(super) async fn check(deployment: &Deployment, status: Option<&ServerStatus>) -> DatabaseReport {
+    let diagnosis = status.and_then(|status| status.database_problem.clone());
+    let error_advice = match diagnosis.as_ref().and_then(|diagnosis| diagnosis.advice.clone()) {
+        Some(advice) => advice,
+        None if status.is_some() => text!("see the running server's log"),
+        None => text!("check that the database is running and that database.url is correct"),
+    };
+    let mut report = probe(deployment, error_advice).await;
+
+    if let Some(diagnosis) = diagnosis {
+        let finding = Finding {
+            level: Level::Error,
+            subject: SUBJECT,
+            message: diagnosis.message,
+            advice: diagnosis.advice,
+        };
+        report
+            .findings
+            .retain(|probed| probed.subject != SUBJECT || probed.level != Level::Ok);
+        report.findings.insert(0, finding);
+    }
+    report
+}
+
+/// Connects to the database and reads it. `error_advice` accompanies errors that have no specific advice.
+async fn probe(deployment: &Deployment, error_advice: Text) -> DatabaseReport {
     let options = &deployment.database.options;
     let shown = deployment.database.redacted_url.clone();
     // Builds a single-finding report for when the database contents are unavailable.
@@ -91,14 +118,7 @@ pub(super) async fn check(deployment: &Deployment, is_running: bool) -> Database
             reason,
             text!("see the required database settings in the manual"),
         )),
-        Ok(Err(error)) => {
-            let advice = if is_running {
-                text!("see the running server's log")
-            } else {
-                text!("check that the database is running and that database.url is correct")
-            };
-            report(Finding::error(SUBJECT, text!("{shown}: {error}"), advice))
-        }
+        Ok(Err(error)) => report(Finding::error(SUBJECT, text!("{shown}: {error}"), error_advice)),
         Err(_) => report(Finding::error(
             SUBJECT,
             text!("{shown} did not respond within {secs} s", secs = TIMEOUT.as_secs()),

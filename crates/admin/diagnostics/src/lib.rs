@@ -91,6 +91,8 @@ pub struct ServerStatus {
     pub server: RunningServer,
     /// The node's view of the cluster.
     pub cluster: Cluster,
+    /// The node's own diagnosis, if it cannot use the database.
+    pub database_problem: Option<ops::server::Finding>,
     /// One [`auth_backend_finding`] for each external authentication backend.
     pub backends: Vec<Finding>,
 }
@@ -98,7 +100,7 @@ pub struct ServerStatus {
 /// Runs all checks except the [data directory](data_dir) check.
 pub async fn run(deployment: &Deployment, status: Option<&ServerStatus>) -> Vec<Finding> {
     let listeners = &deployment.listeners;
-    let report = database::check(deployment, status.is_some()).await;
+    let report = database::check(deployment, status).await;
 
     let mut findings = report.findings;
     findings.extend(failover::check(&deployment.database.options).await);
@@ -252,12 +254,12 @@ pub(crate) fn address_at_limit(address: IpAddr) -> Finding {
 
 /// Checks the configured database.
 pub async fn check_database(deployment: &Deployment) -> Vec<Finding> {
-    database::check(deployment, false).await.findings
+    database::check(deployment, None).await.findings
 }
 
 /// Loads the stored properties, including secrets. Returns `None` if the database cannot be read.
 pub async fn stored_settings(deployment: &Deployment) -> Option<Values> {
-    database::check(deployment, false).await.settings
+    database::check(deployment, None).await.settings
 }
 
 /// Checks the data directory. `holder` describes the process that holds its lock, if any.

@@ -105,10 +105,17 @@ async fn server_status(client: Option<&mut Client>) -> Option<ServerStatus> {
         listeners: listeners.filter_map(|listener| listener.address.parse().ok()).collect(),
     };
     let cluster = client.call(&ShowCluster {}).await.ok()?;
+    // If the server could not read its hosts, listing their backends would only wait for the database again.
+    let backends = if server.hosts.is_empty() {
+        Vec::new()
+    } else {
+        test_auth_backends(client).await
+    };
     Some(ServerStatus {
         server: running,
         cluster,
-        backends: test_auth_backends(client).await,
+        database_problem: server.database_finding(),
+        backends,
     })
 }
 
