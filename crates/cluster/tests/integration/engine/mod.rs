@@ -10,3 +10,4 @@ mod events;
 mod nodes;
 mod registry;
 mod switching;
+mod waiting;

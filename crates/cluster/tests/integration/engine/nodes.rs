@@ -92,6 +92,11 @@ impl World {
 
     /// Starts another node with the shared settings.
     pub(crate) async fn add(&mut self) {
+        self.add_with(|_| {}).await;
+    }
+
+    /// Like [`World::add`], but lets `configure` change the node's options.
+    pub(crate) async fn add_with(&mut self, configure: fn(&mut Options)) {
         let number = self.nodes.len();
         let caches = ClusteredCache::new();
         let node = Node {
@@ -104,17 +109,17 @@ impl World {
             cluster: None,
         };
         self.nodes.push(node);
-        self.start(number).await;
+        self.start(number, configure).await;
     }
 
-    async fn start(&mut self, number: usize) {
+    async fn start(&mut self, number: usize, configure: fn(&mut Options)) {
         let node = &mut self.nodes[number];
         let services = ClusterServices {
             handler: Arc::new(IdleHandler(Arc::clone(&node.fenced))),
             caches: node.caches.clone(),
             rpc: node.rpc.clone(),
         };
-        let options = Options {
+        let mut options = Options {
             node_key: format!("server {number}"),
             name: format!("n{number}"),
             version: "1".to_owned(),
@@ -127,6 +132,7 @@ impl World {
             advertise: None,
             secret: None,
         };
+        configure(&mut options);
         let registry = self.storage.cluster().clone();
         let cluster = Cluster::start(options, self.settings.subscribe(), registry, services).await;
         node.cluster = Some(cluster.unwrap());
