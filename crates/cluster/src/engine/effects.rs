@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use storage::{ClusterRow, GroupId, ListedMember, Takeover};
+use storage::{ClusterRow, GroupId, ListedMember, NodeStatus, Takeover};
 use tokio::time::timeout;
 
 use super::driver::{Driver, lease_settings};
@@ -80,16 +80,10 @@ impl Driver {
     /// All members must be able to reach each other, so if this node joined while one was unreachable, it would only be
     /// removed again. It waits instead until that member becomes reachable or leaves.
     fn check_unreachable_member(&mut self) -> bool {
-        let Some(incarnation) = &self.incarnation else {
+        if self.incarnation.is_none() {
             return false;
-        };
-        let mut unreachable = self.registry_view.members().filter(|(node, _)| {
-            let is_own = self.registry_view.server(*node) == Some(self.server);
-            !is_own && !incarnation.links.is_up(*node, Purpose::Control)
-        });
-        let unreachable = unreachable
-            .next()
-            .map(|(_, name)| format!("member {name} is unreachable"));
+        }
+        let unreachable = self.unreachable_message(|peer| peer.state.node_status == NodeStatus::Member);
         if let Some(problem) = &unreachable
             && self.problem.is_none()
         {

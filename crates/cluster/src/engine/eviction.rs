@@ -101,7 +101,7 @@ impl Driver {
 
         // A failed member stays listed for a while, but does not keep this node from joining.
         let registry = &self.registry_view;
-        let mut live_members = registry.members().filter_map(|(node, _)| registry.server(node));
+        let mut live_members = registry.members().filter_map(|node| registry.server(node));
         has_moved_on
             && live_members
                 .any(|server| server != self.server && is_listed(server) && state.is_unreachable(server, now))

@@ -17,7 +17,7 @@ use super::input::Input;
 use super::keys::{SharedKeys, load_keys};
 use super::link_handler::LinkHandler;
 use super::membership::{ActiveMembership, Membership};
-use super::prober::spawn_prober;
+use super::prober::{Mismatches, spawn_prober};
 use super::proposer::{PROPOSAL_TIMEOUT, Proposer};
 use super::streams::MemberStreams;
 use crate::discovery::{Discovery, LocalNode};
@@ -30,7 +30,9 @@ use crate::{Group, NodeId, clock};
 /// State that lives as long as one node ID.
 pub(super) struct Incarnation {
     pub(super) me: NodeId,
+    pub(super) started_at: Micros,
     pub(super) links: Arc<Links>,
+    pub(super) mismatches: Arc<Mismatches>,
     pub(super) advertised_addresses: Vec<String>,
     pub(super) consensus: Option<Arc<Consensus>>,
     pub(super) membership: Option<Arc<Membership>>,
@@ -183,12 +185,20 @@ impl Driver {
             },
         );
         let discovery = discovery.map_err(|error| error.to_string())?;
-        let prober = spawn_prober(Arc::clone(&links), discovery.candidates(), self.inbox.clone());
+        let mismatches = Arc::new(Mismatches::default());
+        let prober = spawn_prober(
+            Arc::clone(&links),
+            discovery.candidates(),
+            self.inbox.clone(),
+            Arc::clone(&mismatches),
+        );
         tracing::info!(target: "cluster", server = self.options.name, node = %me, addresses = ?links.addresses(), "listening for other nodes");
         Ok(Incarnation {
             me,
             advertised_addresses: self.advertised_addresses(links.addresses()),
+            started_at: clock::now(),
             links,
+            mismatches,
             consensus: None,
             membership: None,
             is_published: false,

@@ -33,8 +33,8 @@ pub(super) struct RegistryView {
     newest_nodes: BTreeMap<ServerId, NodeId>,
     /// Socket addresses at which the `prober` task last reached each node.
     node_addresses: NodeAddresses,
-    /// Nodes that report themselves as members, with their servers' names.
-    members: BTreeMap<NodeId, String>,
+    /// Registry rows with a recent heartbeat.
+    live_servers: Vec<RegisteredNode>,
     /// Last known addresses of each server.
     addresses: BTreeMap<ServerId, BTreeSet<SocketAddr>>,
 }
@@ -46,8 +46,7 @@ impl RegistryView {
             self.servers.insert(NodeId(member.id), ServerId(member.server));
         }
         self.newest_nodes.clear();
-        let members = servers.iter().filter(|server| is_live_member(server));
-        self.members = members.map(|server| (NodeId(server.id), server.name.clone())).collect();
+        self.live_servers = servers.iter().filter(|server| is_live(server)).cloned().collect();
         for server in servers {
             let id = server_id(&server.node_key);
             let node = NodeId(server.id);
@@ -93,9 +92,17 @@ impl RegistryView {
         self.addresses.get(&server).into_iter().flatten().copied().collect()
     }
 
-    /// Returns the nodes that report themselves as members, with their servers' names.
-    pub(super) fn members(&self) -> impl Iterator<Item = (NodeId, &str)> {
-        self.members.iter().map(|(node, name)| (*node, name.as_str()))
+    /// Returns the registry rows with a recent heartbeat, which may include this node's own.
+    pub(super) fn live_servers(&self) -> &[RegisteredNode] {
+        &self.live_servers
+    }
+
+    /// Returns the nodes that have recently reported themselves as members.
+    pub(super) fn members(&self) -> impl Iterator<Item = NodeId> {
+        self.live_servers
+            .iter()
+            .filter(|server| server.state.node_status == NodeStatus::Member)
+            .map(|server| NodeId(server.id))
     }
 
     /// Returns all known node IDs, including past ones.
@@ -104,9 +111,9 @@ impl RegistryView {
     }
 }
 
-/// Returns `true` if a server has recently reported itself as a member, which rules out dead and cut-off servers.
-fn is_live_member(server: &RegisteredNode) -> bool {
-    server.state.node_status == NodeStatus::Member && server.heartbeat_age_millis < HEARTBEAT_TIMEOUT_MILLIS
+/// Returns `true` if a server has recently sent a heartbeat, which rules out dead and cut-off servers.
+fn is_live(server: &RegisteredNode) -> bool {
+    server.heartbeat_age_millis < HEARTBEAT_TIMEOUT_MILLIS
 }
 
 /// Converts the stored cluster row to the form that the lease state machine uses.

@@ -1,13 +1,19 @@
 //! Propagates this node's membership state to the fence (which stops the node from serving clients when it has no
 //! lease), to the server registry in the database, and to status watchers.
 
-use storage::HeartbeatState;
+use storage::{HeartbeatState, RegisteredNode};
 
 use super::cluster::{ClusterStatus, MemberInfo, MemberStatus};
 use super::driver::Driver;
 use super::heartbeat::Registration;
+use super::prober::Mismatch;
 use super::registry_view::to_lease_row;
+use crate::NodeId;
 use crate::lease::{Micros, SECOND};
+use crate::link::Purpose;
+
+/// Time that a new incarnation gets to discover and dial its peers before they are reported as unreachable.
+const CONNECT_GRACE: Micros = 5 * SECOND;
 
 impl Driver {
     /// Returns `true` during the grace period after clustering is enabled, in which a previously standalone node keeps
@@ -90,6 +96,9 @@ impl Driver {
                            primary has failed";
             return Some(message.to_owned());
         }
+        if let Some(message) = self.link_message(now) {
+            return Some(message);
+        }
 
         let wait = self.lease.registration_wait(&to_lease_row(self.row.as_ref()?), now)?;
         let minutes = wait / (60 * SECOND) + 1;
@@ -97,6 +106,39 @@ impl Driver {
             "waiting up to {minutes} min to form a cluster, because this node registered recently and an unreachable \
              node could still be serving without knowing about it; start the missing nodes, or make sure that they \
              are powered off and run `hearth cluster remove NODE` for each"
+        ))
+    }
+
+    /// Explains why this node has no link to a running peer.
+    fn link_message(&self, now: Micros) -> Option<String> {
+        let incarnation = self.incarnation.as_ref()?;
+        match incarnation.mismatches.first() {
+            Some((address, Mismatch::Secret)) => Some(format!(
+                "authentication with the node at {address} failed because only one side has a cluster secret; set the \
+                 same `cluster.secret` on all nodes, and restart those that you change"
+            )),
+            Some((address, Mismatch::Release)) => Some(format!(
+                "the node at {address} runs an incompatible release; stop all nodes and upgrade them to the same \
+                 release"
+            )),
+            None if now - incarnation.started_at < CONNECT_GRACE => None,
+            // A node without addresses is not listening for peers.
+            None => self.unreachable_message(|peer| !peer.state.addresses.is_empty()),
+        }
+    }
+
+    /// Names a peer that satisfies `is_needed` and sends heartbeats to the database, but has no link to this node.
+    pub(super) fn unreachable_message(&self, is_needed: impl Fn(&RegisteredNode) -> bool) -> Option<String> {
+        let links = &self.incarnation.as_ref()?.links;
+        let peer = self.registry_view.live_servers().iter().find(|peer| {
+            let node = NodeId(peer.id);
+            let is_own = self.registry_view.server(node) == Some(self.server);
+            is_needed(peer) && !is_own && !links.is_up(node, Purpose::Control)
+        })?;
+        Some(format!(
+            "node {} is unreachable at {}; check the firewall, `cluster.advertise` and `cluster.discovery`",
+            peer.name,
+            peer.state.addresses.join(", ")
         ))
     }
 
