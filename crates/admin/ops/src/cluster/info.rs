@@ -185,6 +185,7 @@ mod tests {
     use storage::HeartbeatState;
 
     use super::*;
+    use crate::cluster::ClusterMember;
 
     fn registered_node(id: u64, node_status: NodeStatus, heartbeat_age_millis: i64) -> RegisteredNode {
         RegisteredNode {
@@ -225,6 +226,49 @@ mod tests {
             NodeState::Silent,
         );
         check(&registered_node(2, NodeStatus::Unknown, 0), NodeState::Unknown);
+    }
+
+    #[test]
+    fn stale_heartbeat_is_ignored_for_members_and_while_database_rejects_writes() {
+        let member = ClusterMember {
+            node: 2,
+            sessions: 0,
+            joined_at: None,
+            is_voter: true,
+        };
+        for (own_status, own_age, peer_status, is_in_group, expected) in [
+            (NodeStatus::Member, 0, NodeStatus::Member, true, NodeState::Member),
+            (NodeStatus::Member, 59_000, NodeStatus::Member, true, NodeState::Member),
+            (
+                NodeStatus::Member,
+                59_000,
+                NodeStatus::Joining,
+                false,
+                NodeState::Joining,
+            ),
+            (NodeStatus::Fenced, 59_000, NodeStatus::Member, true, NodeState::Member),
+            // The cluster removed the peer during the outage.
+            (NodeStatus::Member, 59_000, NodeStatus::Member, false, NodeState::Silent),
+            // The peer's heartbeats stopped well before this node's.
+            (NodeStatus::Fenced, 30_000, NodeStatus::Member, true, NodeState::Silent),
+            (NodeStatus::Fenced, 0, NodeStatus::Member, true, NodeState::Silent),
+        ] {
+            let mut local = LocalClusterState {
+                node_status: own_status,
+                ..LocalClusterState::standalone(Some(1))
+            };
+            if is_in_group {
+                local.members.push(member.clone());
+            }
+            let nodes = [
+                registered_node(1, own_status, own_age),
+                registered_node(2, peer_status, 60_000),
+            ];
+
+            assert_eq!(Node::new(&nodes[1], &local, &nodes).state, expected, "{nodes:?}");
+            let failed = ClusterSummary::new(local, &nodes, time(60_000_000)).failed;
+            assert_eq!(failed.is_empty(), expected != NodeState::Silent, "{nodes:?}");
+        }
     }
 
     #[test]
