@@ -3,7 +3,7 @@
 use jiff::Timestamp;
 use storage::{NodeStatus, RegisteredNode};
 
-use super::{LocalClusterState, is_silent, names::link_name};
+use super::{LocalClusterState, info::is_unresponsive, names::link_name};
 use crate::time;
 
 /// A node that has stopped sending heartbeats to the database, or is fenced (has lost contact with the cluster and
@@ -28,10 +28,7 @@ impl FailedNode {
     pub(super) fn detect(nodes: &[RegisteredNode], local: &LocalClusterState, now: Timestamp) -> Vec<Self> {
         let peers = nodes.iter().filter(|node_row| Some(node_row.id) != local.node);
         let failed = peers.filter_map(|node_row| {
-            // While the database cannot be written to, and shortly afterward, every node's heartbeat looks stale. A
-            // peer that is still a cluster member has therefore not failed, whatever its heartbeat says.
-            let is_live_member = local.node_status == NodeStatus::Member && local.member(node_row.id).is_some();
-            let is_silent = is_silent(node_row) && !is_live_member;
+            let is_silent = is_unresponsive(node_row, local, nodes);
             let since = now
                 .as_microsecond()
                 .saturating_sub(node_row.heartbeat_age_millis.saturating_mul(1000));

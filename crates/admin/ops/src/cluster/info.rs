@@ -88,6 +88,30 @@ pub fn is_silent(node: &RegisteredNode) -> bool {
     node.heartbeat_age_millis >= SILENT_MILLIS
 }
 
+/// Returns whether a peer's missing heartbeats mean that it has failed. They also go missing while the database rejects
+/// writes, and until shortly afterward.
+pub(super) fn is_unresponsive(peer: &RegisteredNode, local: &LocalClusterState, all: &[RegisteredNode]) -> bool {
+    if !is_silent(peer) {
+        return false;
+    }
+
+    // The cluster removes a member that stops responding on its links, without needing the database.
+    if local.node_status == NodeStatus::Member {
+        if local.member(peer.id).is_some() {
+            return false;
+        }
+        if peer.state.node_status == NodeStatus::Member {
+            return true;
+        }
+    }
+
+    // If this node's own heartbeats stopped at about the same time, the database is the cause.
+    match all.iter().find(|node| Some(node.id) == local.node) {
+        Some(own) if is_silent(own) => peer.heartbeat_age_millis - own.heartbeat_age_millis >= SILENT_MILLIS,
+        _ => true,
+    }
+}
+
 impl Node {
     /// Returns whether the node has been down long enough for [`RemoveNode`](super::RemoveNode) to accept it.
     #[must_use]
@@ -99,7 +123,7 @@ impl Node {
     pub(super) fn new(node: &RegisteredNode, local: &LocalClusterState, all: &[RegisteredNode]) -> Self {
         let member = local.member(node.id);
         Self {
-            state: node_state(node, local),
+            state: node_state(node, local, all),
             is_leader: local.leader == Some(node.id),
             sessions: member.map(|member| member.sessions),
             joined_at: member.and_then(|member| member.joined_at),
@@ -141,10 +165,10 @@ fn millis_to_secs(millis: i64) -> u64 {
 }
 
 /// Returns a node's state. For this node, the local state is used because it is fresher than the database.
-fn node_state(node: &RegisteredNode, local: &LocalClusterState) -> NodeState {
+fn node_state(node: &RegisteredNode, local: &LocalClusterState, all: &[RegisteredNode]) -> NodeState {
     if local.node == Some(node.id) {
         local.node_status.into()
-    } else if is_silent(node) {
+    } else if is_unresponsive(node, local, all) {
         NodeState::Silent
     } else {
         node.state.node_status.into()
@@ -211,7 +235,7 @@ mod tests {
             node_status: NodeStatus::Fenced,
             ..LocalClusterState::standalone(Some(1))
         };
-        assert_eq!(node_state(node, &local), expected, "{node:?}");
+        assert_eq!(node_state(node, &local, &[]), expected, "{node:?}");
     }
 
     #[test]
