@@ -48,6 +48,8 @@ pub(super) struct Message<'a> {
     pub(super) sent_at: Duration,
     pub(super) acknowledged_at: Option<Duration>,
     pub(super) is_resent: bool,
+    /// Position of the first transmission in the history.
+    pub(super) first_transmission: usize,
     /// Position of the latest transmission in the history.
     last_transmission: usize,
     /// Position of the ack in the history.
@@ -65,7 +67,7 @@ struct Bounce {
 
 pub(super) struct Entry<'a> {
     /// Increases in archive order.
-    position: usize,
+    pub(super) position: usize,
     stanza_id: &'a str,
 }
 
@@ -104,6 +106,7 @@ impl<'a> Index<'a> {
                     sent_at: at,
                     acknowledged_at: None,
                     is_resent: false,
+                    first_transmission: position,
                     last_transmission: position,
                     ack: None,
                     bounces: Vec::new(),
@@ -282,6 +285,31 @@ impl<'a> Index<'a> {
     /// other, so complete and ordered delivery (guarantee G2) is not required.
     pub(super) fn is_unclustered(&self, at: Duration) -> bool {
         self.faults(self.round(at)).contains(&Fault::ClusteringDisabled)
+    }
+
+    /// Returns whether `later` may be archived ahead of `earlier`, which the same device sent first.
+    pub(super) fn may_overtake(&self, later: &Message<'_>, earlier: &Message<'_>) -> bool {
+        if !earlier.bounces.is_empty() || self.is_unclustered(earlier.sent_at) || self.may_be_lost(earlier) {
+            return true;
+        }
+
+        // One-to-one chat continues while no sequencer can commit. If one fault causes that, and another ends the
+        // incarnation that has queued `earlier`, it is stored again. A failover can do both.
+        let in_flight = later.sent_at..later.acknowledged_at.unwrap_or(Duration::MAX);
+        let round = self.faults(self.round(earlier.sent_at));
+        let outages = self.faults.iter().filter(|(fault, active)| {
+            (fault.blocks_writes() || *fault == Fault::UnknownCommits)
+                && active.start <= in_flight.end
+                && in_flight.start <= active.end.saturating_add(PROPAGATION_TIME)
+        });
+        let is_lost = |outage: Fault| match outage {
+            Fault::DatabaseFailover => true,
+            Fault::DatabasePartition(_) => round
+                .iter()
+                .any(|other| *other != outage && matches!(other, Fault::DatabasePartition(_) | Fault::Isolation(_))),
+            _ => round.iter().any(|other| other.disturbs_links()),
+        };
+        matches!(later.to, Entity::User(_)) && outages.map(|(fault, _)| *fault).any(is_lost)
     }
 
     /// Counts the sessions that resent a message on a standalone node after their resumption had failed on another.

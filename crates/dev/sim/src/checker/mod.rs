@@ -38,6 +38,7 @@ pub fn check(history: &History) -> Vec<Violation> {
     checker.check_durability();
     checker.check_completeness();
     checker.check_ordering();
+    checker.check_send_order();
     checker.check_exactly_once();
     checker.check_redeliveries();
     checker.check_fencing();
@@ -122,6 +123,8 @@ pub enum Anomaly {
     ReorderedMessages,
     /// A session received room messages out of archive order.
     ReorderedRoomMessages,
+    /// An archive has two messages from one device to one recipient in the opposite order to that in which they were sent.
+    ReorderedArchive,
     /// A message that the client resent has several archive entries or feed events.
     DuplicatedResend,
     /// A message that the client sent only once has several archive entries or feed events.
@@ -176,7 +179,8 @@ impl Anomaly {
             | Self::MissedRoomMessage
             | Self::ReorderedSenders
             | Self::ReorderedMessages
-            | Self::ReorderedRoomMessages => Guarantee::Complete,
+            | Self::ReorderedRoomMessages
+            | Self::ReorderedArchive => Guarantee::Complete,
             Self::DuplicatedResend
             | Self::DuplicatedMessage
             | Self::DuplicatedDelivery
@@ -376,6 +380,34 @@ impl Checker<'_> {
                     Entity::User(_) => Anomaly::ReorderedSenders,
                 };
                 self.report(anomaly, *at, format!("overtaken: {delivery}"));
+            }
+        }
+    }
+
+    /// RFC 6120 §10.1: each archive has a device's messages to one recipient in the order in which it sent them.
+    fn check_send_order(&mut self) {
+        let index = self.index;
+        let mut messages: Vec<_> = index.messages.iter().collect();
+        messages.sort_by_key(|(_, message)| message.first_transmission);
+
+        // Per conversation and archive: the earlier messages, by their position in the archive.
+        let mut conversations = BTreeMap::<_, BTreeMap<_, _>>::new();
+        for (&id, message) in messages {
+            for archive in message.archives() {
+                let Some(entry) = index.entries(archive, id).first() else {
+                    continue;
+                };
+                let earlier = conversations.entry((message.from, message.to, archive)).or_default();
+                let overtaken = earlier
+                    .range(entry.position..)
+                    .map(|(_, other)| *other)
+                    .find(|other| !index.may_overtake(message, &index.messages[other]));
+                earlier.insert(entry.position, id);
+
+                if let Some(other) = overtaken {
+                    let detail = format!("{other} is archived after {id} for {archive:?}");
+                    self.report(Anomaly::ReorderedArchive, message.sent_at, detail);
+                }
             }
         }
     }

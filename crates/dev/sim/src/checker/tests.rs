@@ -180,6 +180,31 @@ fn session_must_receive_new_messages_in_archive_order() {
 }
 
 #[test]
+fn archive_must_keep_send_order_unless_outage_meets_node_failure() {
+    let cut_off = Fault::DatabasePartition(1);
+    for (to, faults, expected) in [
+        (TO_BOB, &[][..], &[ReorderedArchive][..]),
+        (TO_BOB, &[Fault::Crash(1)], &[ReorderedArchive]),
+        (TO_BOB, &[cut_off], &[ReorderedArchive]),
+        (TO_BOB, &[cut_off, Fault::Crash(2)], &[ReorderedArchive]),
+        (TO_BOB, &[Fault::DatabaseOutage], &[ReorderedArchive]),
+        (TO_BOB, &[Fault::DatabaseOutage, Fault::Crash(1)], &[]),
+        (TO_BOB, &[cut_off, Fault::DatabasePartition(2)], &[]),
+        (TO_BOARD, &[Fault::DatabaseOutage, Fault::Crash(1)], &[ReorderedArchive]),
+    ] {
+        // Message `b` is sent before `a`, but delivered and archived after it.
+        let script = Script::one_message(to)
+            .message(11, "b", Alice, to)
+            .without(&sent("b", Alice, to))
+            .at(9, sent("b", Alice, to));
+        faults
+            .iter()
+            .fold(script, |script, fault| script.fault(*fault, 5, 15))
+            .expect(expected);
+    }
+}
+
+#[test]
 fn offline_message_may_be_overtaken_only_after_login_without_database() {
     let live = delivery("a", phone(Bob), TO_BOB);
     let delayed = Delivery {
