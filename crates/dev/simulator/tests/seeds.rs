@@ -100,6 +100,9 @@ mod regressions {
         room_messages_precede_join: "61038",
         unblock_after_move_to_restarted_node: "61355",
         leader_leaves_during_database_stall: "80125",
+        offline_message_overtakes_former_sequencer: "90024",
+        origin_overtakes_its_own_rows: "90082",
+        message_overtakes_after_logout: "90104",
     }
 }
 

@@ -12,6 +12,7 @@ use storage::{AccountId, LogId, LogOwner, Provenance};
 
 use super::{
     FlushStatus, SessionEntry,
+    database_probe::DatabaseState,
     in_flight_query::InFlightReply,
     profile::ProfileReply,
     transfer::{TransferReply, TransferredSession},
@@ -224,6 +225,7 @@ base::rpc::requests! {
     "router.flush-log": FlushLog => FlushStatus;
     "router.flush-archive": FlushArchive => bool;
     "router.find-queued": FindQueued => Vec<bool>;
+    "router.probe-database": ProbeDatabase => DatabaseState;
     "router.profile": FindProfile => Option<ProfileReply>;
     "router.longest-suspended": LongestSuspended => Option<SuspendedSession>;
 }
@@ -286,6 +288,10 @@ pub(crate) struct FindQueued {
     pub(crate) account: AccountId,
     pub(crate) messages: Vec<Provenance>,
 }
+
+/// Queries whether the node can use the database.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct ProbeDatabase;
 
 /// Requests the cached profile of an account that has sessions on the node.
 #[derive(Serialize, Deserialize)]

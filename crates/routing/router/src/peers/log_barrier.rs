@@ -2,7 +2,10 @@
 //! been delivered.
 
 use std::{
-    sync::atomic::{AtomicI64, Ordering},
+    sync::{
+        Arc,
+        atomic::{AtomicI64, Ordering},
+    },
     time::Duration,
 };
 
@@ -12,7 +15,7 @@ use storage::{LogId, LogOwner, StorageError};
 use tokio::time::{sleep, timeout};
 
 use super::{FlushStatus, flush_status::FLUSH_TIMEOUT, frame::FlushArchive};
-use crate::{Forwarder, SessionEntry};
+use crate::{Forwarder, Router, SessionEntry};
 
 /// Time allowed for all nodes to commit their messages.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -117,8 +120,8 @@ impl Forwarder {
     /// Call it before a stopping node leaves the cluster. It runs standalone afterwards, so it would store those messages
     /// behind their sequencers' backs, causing gaps and duplicates. It still takes that risk for messages that nobody
     /// would resend.
-    pub fn abandon_unconfirmed(&self) {
-        self.sequencer.abandon_resendable();
+    pub fn abandon_unconfirmed(&self, router: &Arc<Router>) {
+        self.sequencer.abandon_resendable(router);
     }
 
     /// Waits until every message sent or received so far, on any node, is committed to the message log. Later messages

@@ -39,6 +39,7 @@
 mod backlog;
 mod broadcast;
 mod cluster_state;
+mod database_probe;
 mod deliver;
 mod departures;
 pub(crate) mod entry;

@@ -11,7 +11,7 @@ use super::{
     PublishError, SessionEntry,
     frame::{
         ConfirmResume, Displace, DisplaceReply, FindProfile, FindQueued, FlushArchive, FlushLog, LongestSuspended,
-        OfferHibernated, Policy, RequestFlushNotice, RowsInFlight, TakeGaps, TakeSession,
+        OfferHibernated, Policy, ProbeDatabase, RequestFlushNotice, RowsInFlight, TakeGaps, TakeSession,
     },
     membership::PUBLISH_RETRY_DELAY,
 };
@@ -70,6 +70,9 @@ pub(crate) fn register_rpc(router: &Arc<Router>) {
     });
     handlers.register_weak(router, |router, _, request: FindQueued| async move {
         request.answer(router.storage().log())
+    });
+    handlers.register_weak(router, |router, _, ProbeDatabase| async move {
+        router.forwarder.probe_database().await
     });
     handlers.register_weak(router, |router, _, FindProfile { account, account_id }| async move {
         router.forwarder.local_profile(&account, account_id)

@@ -6,14 +6,18 @@
 use std::{collections::HashSet, mem, time::Duration};
 
 use storage::{AccountId, Provenance};
-use tokio::time::timeout;
+use tokio::time::{Instant, sleep, timeout};
 
-use crate::{MessageIdentity, Router, peers::frame::FindQueued};
+use super::barrier::MAX_WAIT;
+use crate::{MessageIdentity, Router, database_timeout::is_outage, peers::frame::FindQueued};
 
 /// Long enough for a silent peer to be declared dead, which fences its queued rows.
 const PEER_TIMEOUT: Duration = Duration::from_secs(7);
 /// Maximum time for which an unresponsive database holds up the account's messages.
 const DATABASE_TIMEOUT: Duration = Duration::from_secs(2);
+const COMMIT_POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// A commit that takes longer than this raises the question of an outage.
+const PROBE_AFTER: Duration = Duration::from_millis(250);
 /// At least this many resends are remembered, and at most twice as many.
 const RESEND_CAPACITY: usize = 2000;
 
@@ -26,25 +30,45 @@ pub(super) enum Lookup {
     Committed,
 }
 
-/// Returns one result per message.
+/// Returns one result per message. Except during a database outage, this waits for queued duplicates to commit or fail.
 pub(super) async fn look_up(router: &Router, account: AccountId, messages: Vec<Provenance>) -> Vec<Lookup> {
     router.sequencer.wait_for_dissolution().await;
 
-    let log = router.storage.log();
+    // If a queued original fails, its resend is stored instead, and must still precede the sender's later messages.
     let request = FindQueued { account, messages };
-    let peers = router.cluster_state.peers();
-    let responses = peers.call(peers.nodes(), &request, PEER_TIMEOUT).await;
-    let responses = responses.into_iter().filter_map(|(_, response)| response.ok());
-
-    let mut results = vec![Lookup::New; request.messages.len()];
-    for response in responses.chain([request.answer(log)]) {
-        mark(&mut results, response, Lookup::Queued);
+    let started_at = Instant::now();
+    let mut results = search_queues(router, &request).await;
+    while results.contains(&Lookup::Queued) && should_wait(router, started_at.elapsed()).await {
+        sleep(COMMIT_POLL_INTERVAL).await;
+        results = search_queues(router, &request).await;
     }
+
+    let log = router.storage.log();
     if !log.is_stalled()
         && results.contains(&Lookup::New)
         && let Ok(Ok(rows)) = timeout(DATABASE_TIMEOUT, log.find_duplicates(account.into(), &request.messages)).await
     {
         mark(&mut results, rows.iter().map(Option::is_some), Lookup::Committed);
+    }
+    results
+}
+
+async fn should_wait(router: &Router, waited: Duration) -> bool {
+    if waited >= MAX_WAIT || !router.is_active() || is_outage(&router.storage) {
+        return false;
+    }
+    let me = router.cluster_state.me();
+    waited < PROBE_AFTER || !router.forwarder.is_affected_by_outage(me).await
+}
+
+async fn search_queues(router: &Router, request: &FindQueued) -> Vec<Lookup> {
+    let peers = router.cluster_state.peers();
+    let responses = peers.call(peers.nodes(), request, PEER_TIMEOUT).await;
+    let responses = responses.into_iter().filter_map(|(_, response)| response.ok());
+
+    let mut results = vec![Lookup::New; request.messages.len()];
+    for response in responses.chain([request.answer(router.storage.log())]) {
+        mark(&mut results, response, Lookup::Queued);
     }
     results
 }

@@ -6,10 +6,12 @@
 //!
 //! - `locks` chooses the sequencer, and `state` connects it to the rest.
 //! - `outbox` is the origin's side, and `worker` the sequencer's. They exchange the types in `message`.
+//! - `barrier` keeps an origin's messages in order across a handover.
 //! - `turn` reports the outcome of a write, and `duplicates` recognizes resends and resubmissions.
 //! - `dissolution` keeps duplicate lookups reliable when clustering is disabled.
 //! - `gap` recovers the messages that a session missed because a node failed, and `clock_skew` keeps IDs increasing.
 
+mod barrier;
 mod clock_skew;
 mod dissolution;
 mod duplicates;
@@ -130,7 +132,7 @@ impl Sequencer {
             return None;
         }
         let lane = state.lanes.entry(jid.clone()).or_default();
-        if mem::replace(&mut lane.is_busy, true) {
+        if lane.outbox.has_unsent() || lane.outbox.has_stragglers(LOCAL) || mem::replace(&mut lane.is_busy, true) {
             return None;
         }
         flow.turn = Some(Turn::inline(identity.provenance, state.writer, role));
@@ -409,7 +411,7 @@ impl Sequencer {
     }
 
     /// Stops submitting the messages that their senders will resend, for good. A standalone node stores them instead.
-    pub(crate) fn abandon_resendable(&self) {
+    pub(crate) fn abandon_resendable(&self, router: &Arc<Router>) {
         let mut state = self.state.lock();
         // A stopping node risks a duplicate rather than lose the messages that are waiting for a lookup.
         state.dissolution = None;
@@ -424,6 +426,7 @@ impl Sequencer {
             .map(|lane| lane.outbox.abandon_resendable())
             .sum();
         state.bytes -= bytes;
+        state.waive_barriers(router);
     }
 
     /// Resubmits everything that is in doubt without further delay, so that it stays ahead of newer messages.

@@ -6,7 +6,7 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use protocol::{Jid, Stanza, StanzaError};
-use storage::LogId;
+use storage::{AccountId, LogId};
 use tokio::{sync::oneshot, time::Instant};
 
 use super::{message::Submission, state::LOCAL};
@@ -26,7 +26,7 @@ pub(super) struct Outbox {
     unsent: BTreeMap<LogId, Pending>,
     /// Waiting for an outcome, by number, each with the node that it went to.
     sent: BTreeMap<u64, (u64, Pending)>,
-    /// In doubt, and waiting to be resubmitted. These do not hold up later messages.
+    /// In doubt, and waiting to be resubmitted. Later messages wait for these (see `barrier`).
     parked: Vec<Pending>,
     /// The highest number in a progress report.
     delivered: u64,
@@ -122,6 +122,18 @@ impl Outbox {
         let sent = self.sent.values().map(|(_, pending)| pending);
         let mut all = sent.chain(self.unsent.values()).chain(&self.parked);
         all.any(|pending| pending.receipt() < receipt)
+    }
+
+    /// Returns whether a submission may yet be stored again after the next one that goes to `node`.
+    pub(super) fn has_stragglers(&self, node: u64) -> bool {
+        // Checking the oldest suffices, because submissions to different nodes only mix if the barrier was waived.
+        let oldest = self.sent.first_key_value();
+        !self.parked.is_empty() || oldest.is_some_and(|(_, (to, _))| *to != node)
+    }
+
+    /// Returns the ID of the account that the oldest unsent submission is for.
+    pub(super) fn next_owner(&self) -> Option<AccountId> {
+        Some(self.unsent.first_key_value()?.1.submission.account)
     }
 
     pub(super) fn has_unsent(&self) -> bool {

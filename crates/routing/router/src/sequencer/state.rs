@@ -16,6 +16,7 @@ use tokio::{
 };
 
 use super::{
+    barrier::Barrier,
     clock_skew::ClockSkew,
     dissolution::Dissolution,
     duplicates::RecentResends,
@@ -73,6 +74,7 @@ pub(super) struct Online {
 #[derive(Default)]
 pub(super) struct Lane {
     pub(super) outbox: Outbox,
+    pub(super) barrier: Barrier,
     /// Submissions that this node has accepted as the sequencer. Bounded by the outboxes of their origins.
     pub(super) jobs: VecDeque<Job>,
     /// Whether a task has the account's turn.
@@ -108,7 +110,8 @@ impl State {
 
         let pause = self.dispatch(router, account);
         let is_busy = self.lanes.get(account).is_some_and(|lane| lane.is_busy);
-        self.locks.update(account, self.wants_lock(account), is_busy);
+        let wants_lock = self.wants_lock(router, account);
+        self.locks.update(account, wants_lock, is_busy);
         self.apply_effects(router);
         self.dispatch(router, account);
 
@@ -152,15 +155,20 @@ impl State {
     }
 
     /// A node without sessions also takes the lock if it has submissions and the account has no sequencer.
-    fn wants_lock(&self, account: &Jid) -> bool {
-        let needs_lock = |lane: &Lane| {
-            if self.locks.is_held(account) {
-                lane.is_busy || !lane.jobs.is_empty()
-            } else {
-                lane.outbox.has_unsent() && (self.locks.is_free(account) || self.locks.is_requested(account))
-            }
+    fn wants_lock(&mut self, router: &Arc<Router>, account: &Jid) -> bool {
+        if self.online.contains_key(account) {
+            return true;
+        }
+        let Some(lane) = self.lanes.get(account) else {
+            return false;
         };
-        self.online.contains_key(account) || self.lanes.get(account).is_some_and(needs_lock)
+        if self.locks.is_held(account) {
+            return lane.is_busy || !lane.jobs.is_empty();
+        }
+        if self.locks.is_free(account) {
+            return self.may_send(router, account, LOCAL);
+        }
+        lane.outbox.has_unsent() && self.locks.is_requested(account)
     }
 
     /// Sends the unsent submissions to the account's sequencer, if it has one.
@@ -170,7 +178,8 @@ impl State {
             return pause;
         };
         let node = if node == self.locks.me() { LOCAL } else { node };
-        while let Some(lane) = self.lanes.get_mut(account)
+        while self.may_send(router, account, node)
+            && let Some(lane) = self.lanes.get_mut(account)
             && let Some(submission) = lane.outbox.send_next(node, self.last_sent + 1)
         {
             self.last_sent += 1;

@@ -67,7 +67,7 @@ impl Node {
 
         // Peers fence this node's writes once it has left. A failure is reported when the database is closed.
         let _ = timeout(MESSAGES_TIMEOUT, server.router.forwarder().flush_received()).await;
-        server.router.forwarder().abandon_unconfirmed();
+        server.router.forwarder().abandon_unconfirmed(&server.router);
         self.cluster.stop(CLUSTER_TIMEOUT).await;
         self.background.stop.cancel();
         self.background.tasks.close();

@@ -7,6 +7,7 @@ use protocol::{
     Condition, StanzaError, ns,
     xep::carbons::{Carbon, unwrap_carbon},
 };
+use storage::ArchiveFilter;
 use testkit::{test_cluster::ClusterHarness, test_router::Client};
 use tokio::time::{self, timeout};
 
@@ -189,7 +190,8 @@ async fn abandoned_submission_is_stored_by_its_sequencer_but_not_acknowledged() 
     let outage = async {
         romeo.sends(&chat(JULIET, 1)).await;
         assert_eq!(wait_for_messages(&cluster, &mut phone, 1).await, ["1"]);
-        cluster.harness(1).router.forwarder().abandon_unconfirmed();
+        let origin = &cluster.harness(1).router;
+        origin.forwarder().abandon_unconfirmed(origin);
     };
     cluster.without_commits(Box::pin(outage)).await;
     cluster.settle().await;
@@ -308,6 +310,49 @@ async fn chat_continues_across_handover_while_commits_are_blocked() {
     assert_eq!(romeo.handled(), 3);
     assert_eq!(messages(&mut phone), [""; 0]);
     assert_eq!(archive(&mut phone).await, ["1", "2", "3"]);
+}
+
+#[tokio::test]
+async fn message_waits_until_former_sequencer_reports_earlier_one() {
+    for (is_recipient_online, is_killed) in [(true, true), (true, false), (false, true), (false, false)] {
+        let case = format!("online: {is_recipient_online}, killed: {is_killed}");
+        let cluster = ClusterHarness::open(3).await;
+        let first_session = pin_sequencer(&cluster, 3).await;
+        let mut phone = device(&cluster, 2, "phone").await;
+        let mut romeo = romeo(&cluster).await;
+
+        // Node 3 hands the account over before it commits, and its confirmation is then held up.
+        let handover = async {
+            romeo.sends(&chat(JULIET, 1)).await;
+            assert_eq!(wait_for_messages(&cluster, &mut phone, 1).await, ["1"]);
+            first_session.leaves().await;
+            let _ = timeout(SETTLE_TIMEOUT, cluster.settle()).await;
+            cluster.cut(3, 1);
+        };
+        cluster.without_commits(Box::pin(handover)).await;
+        cluster.settle().await;
+        let owner = phone.session.account.id.into();
+        if !is_recipient_online {
+            phone.leaves().await;
+            cluster.settle().await;
+        }
+
+        romeo.sends(&chat(JULIET, 2)).await;
+        cluster.settle().await;
+        let log = cluster.harness(2).router.storage().log();
+        let stored = log.count_archived(owner, &ArchiveFilter::default(), 10).await;
+        assert_eq!(stored.expect("the archive is readable"), 1, "{case}");
+
+        if is_killed {
+            cluster.kill(3).await;
+        } else {
+            cluster.heal(3, 1);
+        }
+        cluster.settle().await;
+        assert_eq!(romeo.handled(), 2, "{case}");
+        let mut desk = cluster.harness(2).client("juliet@localhost/desk").await;
+        assert_eq!(archive(&mut desk).await, ["1", "2"], "{case}");
+    }
 }
 
 #[tokio::test]
