@@ -11,10 +11,12 @@ use storage::ArchiveFilter;
 use testkit::{test_cluster::ClusterHarness, test_router::Client};
 use tokio::time::{self, timeout};
 
-use crate::cluster::offline::{pin_sequencer, romeo, romeo_and_juliet};
+use crate::cluster::offline::{pin_sequencer, remove_quota, romeo, romeo_and_juliet};
 
 const JULIET: &str = "juliet@localhost";
 const ROMEO: &str = "romeo@localhost";
+/// The group that `list_member` records.
+const GROUP: u128 = 7;
 /// Turns a hang into a failure.
 const DEADLINE: Duration = Duration::from_secs(30);
 /// Limits each wait for the cluster, which never settles while commits are blocked.
@@ -314,42 +316,140 @@ async fn chat_continues_across_handover_while_commits_are_blocked() {
 
 #[tokio::test]
 async fn message_waits_until_former_sequencer_reports_earlier_one() {
-    for (is_recipient_online, is_killed) in [(true, true), (true, false), (false, true), (false, false)] {
-        let case = format!("online: {is_recipient_online}, killed: {is_killed}");
+    #[derive(Debug, PartialEq)]
+    enum Ending {
+        LinkHeals,
+        SequencerKilled,
+        /// The origin exits without getting to store anything standalone.
+        OriginStops,
+    }
+
+    for (is_sender_remote, is_recipient_online, ending) in [
+        (false, true, Ending::LinkHeals),
+        (false, true, Ending::SequencerKilled),
+        (false, true, Ending::OriginStops),
+        (false, false, Ending::LinkHeals),
+        (false, false, Ending::SequencerKilled),
+        (true, true, Ending::SequencerKilled),
+        (true, false, Ending::SequencerKilled),
+    ] {
+        let case = format!("remote sender: {is_sender_remote}, online: {is_recipient_online}, {ending:?}");
         let cluster = ClusterHarness::open(3).await;
         let first_session = pin_sequencer(&cluster, 3).await;
         let mut phone = device(&cluster, 2, "phone").await;
         let mut romeo = romeo(&cluster).await;
+        let origin = cluster.harness(1);
+        let mut send = async |number: u32| {
+            if is_sender_remote {
+                origin.inject(&remote_chat(number)).await;
+            } else {
+                romeo.sends(&chat(JULIET, number)).await;
+            }
+        };
 
         // Node 3 hands the account over before it commits, and its confirmation is then held up.
         let handover = async {
-            romeo.sends(&chat(JULIET, 1)).await;
-            assert_eq!(wait_for_messages(&cluster, &mut phone, 1).await, ["1"]);
+            send(1).await;
+            assert_eq!(wait_for_messages(&cluster, &mut phone, 1).await, ["1"], "{case}");
             first_session.leaves().await;
             let _ = timeout(SETTLE_TIMEOUT, cluster.settle()).await;
             cluster.cut(3, 1);
         };
         cluster.without_commits(Box::pin(handover)).await;
         cluster.settle().await;
-        let owner = phone.session.account.id.into();
         if !is_recipient_online {
             phone.leaves().await;
             cluster.settle().await;
         }
 
-        romeo.sends(&chat(JULIET, 2)).await;
+        send(2).await;
         cluster.settle().await;
-        let log = cluster.harness(2).router.storage().log();
-        let stored = log.count_archived(owner, &ArchiveFilter::default(), 10).await;
-        assert_eq!(stored.expect("the archive is readable"), 1, "{case}");
+        assert_eq!(count_archived(&cluster).await, 1, "{case}");
 
-        if is_killed {
-            cluster.kill(3).await;
-        } else {
-            cluster.heal(3, 1);
+        match ending {
+            Ending::LinkHeals => cluster.heal(3, 1),
+            Ending::SequencerKilled => cluster.kill(3).await,
+            Ending::OriginStops => {
+                origin.router.forwarder().abandon_unconfirmed(&origin.router);
+                cluster.settle().await;
+                cluster.kill(1).await;
+            }
         }
         cluster.settle().await;
-        assert_eq!(romeo.handled(), 2, "{case}");
+        if !is_sender_remote && ending != Ending::OriginStops {
+            assert_eq!(romeo.handled(), 2, "{case}");
+        }
+        let mut desk = cluster.harness(2).client("juliet@localhost/desk").await;
+        assert_eq!(archive(&mut desk).await, ["1", "2"], "{case}");
+    }
+}
+
+#[tokio::test]
+async fn message_stays_behind_earlier_one_whose_write_is_fenced() {
+    #[derive(Debug, PartialEq)]
+    enum Recovery {
+        /// The origin keeps its incarnation, whose writer can commit again later.
+        WriterRecovers,
+        /// The origin resubmits both messages, and the new sequencer finds the first in a write queue.
+        OriginRejoins,
+        /// The origin gets a new writer and finds the recipient offline, so it stores both messages itself.
+        OriginRejoinsAndTakesOver,
+    }
+
+    for (sequencer, recovery) in [
+        (1, Recovery::WriterRecovers),
+        (3, Recovery::OriginRejoins),
+        (1, Recovery::OriginRejoinsAndTakesOver),
+    ] {
+        let case = format!("sequencer {sequencer}, {recovery:?}");
+        let cluster = with_fenced_writer(3, sequencer).await;
+        // A quota check could wait for the blocked commits.
+        remove_quota(&cluster);
+        let first_session = pin_sequencer(&cluster, sequencer).await;
+        let mut phone = device(&cluster, 2, "phone").await;
+        let origin = cluster.harness(1);
+        let log = cluster.harness(sequencer).router.storage().log();
+        let mut rejoin = Box::pin(cluster.join(1));
+
+        // The first message stays in its sequencer's write queue while node 2 takes over the account.
+        let handover = async {
+            origin.inject(&remote_chat(1)).await;
+            assert_eq!(wait_for_messages(&cluster, &mut phone, 1).await, ["1"], "{case}");
+            first_session.leaves().await;
+            let _ = timeout(SETTLE_TIMEOUT, cluster.settle()).await;
+            origin.inject(&remote_chat(2)).await;
+
+            match recovery {
+                Recovery::WriterRecovers => {}
+                Recovery::OriginRejoins => {
+                    cluster.expel(1).await;
+                    rejoin.as_mut().await;
+                }
+                Recovery::OriginRejoinsAndTakesOver => {
+                    cluster.expel(1).await;
+                    phone.leaves().await;
+                    log.join(GROUP, 11);
+                    // The rejoin waits for the write queue, and stays suspended there until the write has failed.
+                    let rejoined = timeout(SETTLE_TIMEOUT, rejoin.as_mut()).await;
+                    assert!(rejoined.is_err(), "{case}");
+                }
+            }
+            let _ = timeout(SETTLE_TIMEOUT, cluster.settle()).await;
+        };
+        cluster.without_commits(Box::pin(handover)).await;
+        log.flush().await.expect("the log flushes");
+
+        cluster.list_member(sequencer).await;
+        if recovery == Recovery::OriginRejoinsAndTakesOver {
+            rejoin.await;
+        }
+        let stored = async {
+            while count_archived(&cluster).await < 2 {
+                let _ = timeout(SETTLE_TIMEOUT, cluster.settle()).await;
+            }
+        };
+        let _ = timeout(DEADLINE, stored).await;
+
         let mut desk = cluster.harness(2).client("juliet@localhost/desk").await;
         assert_eq!(archive(&mut desk).await, ["1", "2"], "{case}");
     }
@@ -357,18 +457,10 @@ async fn message_waits_until_former_sequencer_reports_earlier_one() {
 
 #[tokio::test]
 async fn fenced_sequencer_does_not_redeliver_until_it_can_commit() {
-    /// The group that `list_member` records.
-    const GROUP: u128 = 7;
-
     for (sequencer, rejoins) in [(2, true), (2, false), (1, true), (1, false)] {
         let case = format!("sequencer {sequencer}, rejoins: {rejoins}");
-        // The cluster row does not name the sequencer's group, as after a failover that lost the takeover.
-        let cluster = ClusterHarness::standalone(2).await;
+        let cluster = with_fenced_writer(2, sequencer).await;
         let log = cluster.harness(sequencer).router.storage().log();
-        log.join(GROUP, sequencer);
-        cluster.join(1).await;
-        cluster.join(2).await;
-        cluster.settle().await;
         pin_sequencer(&cluster, sequencer).await;
         let mut phone = device(&cluster, 2, "phone").await;
         let mut romeo = romeo(&cluster).await;
@@ -476,6 +568,18 @@ async fn stored_but_unconfirmed() -> (ClusterHarness, Client, Client) {
     (cluster, romeo, phone)
 }
 
+/// Starts a cluster in which the database rejects the rows of node `fenced` until `list_member` is called.
+async fn with_fenced_writer(nodes: u64, fenced: u64) -> ClusterHarness {
+    // The cluster row does not name that node's group, as after a failover that lost the takeover.
+    let cluster = ClusterHarness::standalone(nodes).await;
+    cluster.harness(fenced).router.storage().log().join(GROUP, fenced);
+    for node in 1..=nodes {
+        cluster.join(node).await;
+    }
+    cluster.settle().await;
+    cluster
+}
+
 /// Connects one of Juliet's devices, with carbons enabled.
 pub(crate) async fn device(cluster: &ClusterHarness, node: u64, resource: &str) -> Client {
     let mut client = cluster.harness(node).online(&format!("{JULIET}/{resource}")).await;
@@ -488,6 +592,12 @@ pub(crate) async fn device(cluster: &ClusterHarness, node: u64, resource: &str) 
 
 fn chat(to: &str, number: u32) -> String {
     format!("<message type='chat' id='{number}' to='{to}'><body>{number}</body></message>")
+}
+
+/// Builds a message to Juliet from a user on a remote server.
+fn remote_chat(number: u32) -> String {
+    let from = "rosaline@elsewhere.example/garden";
+    format!("<message type='chat' id='{number}' from='{from}' to='{JULIET}'><body>{number}</body></message>")
 }
 
 /// Runs the cluster until the client has `count` messages or the deadline passes, and returns their IDs.
@@ -510,6 +620,15 @@ pub(crate) fn messages(client: &mut Client) -> Vec<String> {
         .map(|stanza| unwrap_carbon(&stanza).map_or(stanza, |(_, message)| message))
         .filter_map(|message| message.id.map(|id| id.to_string()))
         .collect()
+}
+
+/// Counts the messages in Juliet's archive. Unlike a query, this does not wait for the other nodes' commits.
+async fn count_archived(cluster: &ClusterHarness) -> u32 {
+    let harness = cluster.harness(2);
+    let owner = harness.account(JULIET).await.id.into();
+    let log = harness.router.storage().log();
+    let count = log.count_archived(owner, &ArchiveFilter::default(), 10).await;
+    count.expect("the archive is readable")
 }
 
 /// Returns the IDs of the messages in the client's archive, in order.
