@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use protocol::{PresenceType, Stanza};
+use protocol::{PresenceType, Stanza, ns};
 use router::JoinState;
 use testkit::{test_cluster::ClusterHarness, test_rooms::join, test_router::Client};
 use tokio::time;
@@ -207,6 +207,60 @@ async fn message_sent_just_before_leaving_is_reflected_after_a_move() {
     cluster.heal(3, 1);
     cluster.settle().await;
     carol.receives(&delivered("carol", "carol", "bye"));
+}
+
+#[tokio::test]
+async fn message_sent_just_before_leaving_is_reflected_after_a_join_crossed_a_kick() {
+    let Coven { cluster, mut carol, .. } = coven_after_join_crossed_kick().await;
+    cluster.cut(1, 3);
+    carol.sends(&message("bye")).await;
+    carol
+        .sends(&format!("<presence type='unavailable' to='{ROOM}/carol'/>"))
+        .await;
+    cluster.heal(1, 3);
+    cluster.settle().await;
+    carol.receives(&delivered("carol", "carol", "bye"));
+}
+
+#[tokio::test]
+async fn nickname_conflict_does_not_stop_messages_after_a_join_crossed_a_kick() {
+    let Coven {
+        cluster,
+        mut alice,
+        mut carol,
+        ..
+    } = coven_after_join_crossed_kick().await;
+    // The room rejects this join, and keeps the occupant under its current nickname.
+    carol.sends(&join(&format!("{ROOM}/bob"))).await;
+    cluster.settle().await;
+    let response = carol.next_stanza().expect("the room responds").to_xml();
+    assert!(response.contains("<conflict "), "{response}");
+
+    alice.sends(&message("hi")).await;
+    cluster.settle().await;
+    carol.receives(&delivered("alice", "carol", "hi"));
+}
+
+/// Kicks Carol, who joins again before the kick reaches her node and so ends up in the room.
+async fn coven_after_join_crossed_kick() -> Coven {
+    let kick = format!(
+        "<iq type='set' id='k' to='{ROOM}'><query xmlns='{}'><item nick='carol' role='none'/></query></iq>",
+        ns::MUC_ADMIN
+    );
+    let mut coven = Coven::open().await;
+    coven.cluster.cut(1, 3);
+    coven.alice.sends(&kick).await;
+    coven.cluster.settle().await;
+    coven.carol.sends(&join(&format!("{ROOM}/carol"))).await;
+    coven.cluster.heal(1, 3);
+    coven.cluster.settle().await;
+
+    let received: String = std::iter::from_fn(|| coven.carol.next_stanza())
+        .map(|stanza| stanza.to_xml())
+        .collect();
+    assert!(received.contains("code='307'"), "{received}");
+    assert_eq!(received.matches("code='110'").count(), 2, "{received}");
+    coven
 }
 
 #[tokio::test]
