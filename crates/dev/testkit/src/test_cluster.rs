@@ -230,6 +230,24 @@ impl ClusterHarness {
         self.network.state.lock().pending_stalls.insert(node, 1);
     }
 
+    /// Pauses or resumes the requests that `node` sends. They do not time out while paused.
+    pub fn delay_requests(&self, node: u64, is_delayed: bool) {
+        let mut state = self.network.state.lock();
+        if is_delayed {
+            state.delayed_requesters.insert(node);
+        } else {
+            state.delayed_requesters.remove(&node);
+        }
+    }
+
+    /// Delivers the requests that have timed out, as a congested link eventually would. The responses are discarded.
+    pub async fn deliver_late_requests(&self) {
+        let requests = std::mem::take(&mut self.network.state.lock().late_requests);
+        for (from, to, request) in requests {
+            let _response = self.harness(to).router.services().rpc().handle(from, request).await;
+        }
+    }
+
     /// Discards the frames queued on a cut link.
     pub fn drop_frames(&self, from: u64, to: u64) {
         self.network.state.lock().frames.remove(&(from, to));

@@ -16,7 +16,7 @@ use protocol::Jid;
 use router::{BoxFuture, Peers, PublishError, Router, SessionEntry};
 use tokio::sync::{Notify, watch};
 
-/// Polling interval for delayed session moves and withdrawals.
+/// Polling interval for delayed requests, session moves and withdrawals.
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 #[derive(Default)]
@@ -47,6 +47,10 @@ pub(super) struct State {
     pub(super) pending_timeouts: HashMap<u64, u32>,
     /// Number of upcoming requests that never complete, per requesting node.
     pub(super) pending_stalls: HashMap<u64, u32>,
+    /// The nodes whose outgoing requests currently block.
+    pub(super) delayed_requesters: HashSet<u64>,
+    /// Requests that timed out before reaching their target, as `(from, to, request)`.
+    pub(super) late_requests: Vec<(u64, u64, Bytes)>,
     /// Total number of frames sent.
     pub(super) frames_sent: u64,
     /// Maximum number of queued frames per link, or `None` for no limit.
@@ -293,12 +297,19 @@ impl Peers for Endpoint {
             return Box::pin(std::future::pending());
         }
         Box::pin(async move {
+            while network.state.lock().delayed_requesters.contains(&me) {
+                tokio::time::sleep(POLL_INTERVAL).await;
+            }
+
             let mut responses = Vec::new();
             for node in nodes {
                 let router = {
                     let mut state = network.state.lock();
                     match (state.take_timeout(me, node), state.is_member(node)) {
-                        (true, _) => Err(RpcError::Timeout),
+                        (true, _) => {
+                            state.late_requests.push((me, node, request.clone()));
+                            Err(RpcError::Timeout)
+                        }
                         (false, false) => Err(RpcError::Gone),
                         (false, true) => state.routers.get(&node).and_then(Weak::upgrade).ok_or(RpcError::Gone),
                     }

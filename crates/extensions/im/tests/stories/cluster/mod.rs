@@ -19,6 +19,7 @@ mod push;
 mod rejoin;
 mod remote_servers;
 mod resync;
+mod row_locks;
 mod sequencer;
 mod server_requests;
 mod services;

@@ -1,0 +1,71 @@
+//! A replay that is abandoned while its lock query is delayed does not withhold rows from sessions on other nodes.
+
+use testkit::{test_cluster::ClusterHarness, test_router::Client, wait::until};
+
+use crate::cluster::offline::{ids, numbered, pin_sequencer, romeo};
+
+#[tokio::test]
+async fn lock_query_that_arrives_after_its_timeout_does_not_withhold_rows() {
+    let cluster = ClusterHarness::open(2).await;
+    let mut romeo = romeo(&cluster).await;
+    cluster.harness(1).account("juliet@localhost").await;
+    romeo.sends(&numbered(1)).await;
+    let mut phone = cluster.harness(1).client("juliet@localhost/phone").await;
+    cluster.settle().await;
+
+    // Node 1's query times out, and its client leaves before the retry.
+    cluster.cut(1, 2);
+    phone.sends("<presence/>").await;
+    assert_eq!(ids(&mut phone), [""; 0]);
+    phone.leaves().await;
+    cluster.heal(1, 2);
+    cluster.settle().await;
+
+    // The query reaches node 2 during its own replay. The node with the higher ID yields its row locks.
+    let mut laptop = cluster.harness(2).client("juliet@localhost/laptop").await;
+    cluster.settle().await;
+    let account = laptop.session.account.clone();
+    cluster.delay_requests(2, true);
+    let late_query = async {
+        until(|| account.in_flight_usage().rows > 0).await;
+        cluster.deliver_late_requests().await;
+        assert_eq!(account.in_flight_usage().rows, 0, "node 2 should have yielded");
+        cluster.delay_requests(2, false);
+    };
+    tokio::join!(laptop.sends("<presence/>"), late_query);
+    cluster.settle().await;
+    assert_eq!(ids(&mut laptop), ["1"]);
+}
+
+#[tokio::test]
+async fn session_that_ends_during_its_lock_query_does_not_withhold_rows() {
+    let cluster = ClusterHarness::open(3).await;
+    pin_sequencer(&cluster, 3).await;
+    let holder = juliet_with_unacked_message(&cluster, 3).await;
+    let phone = cluster.harness(1).online("juliet@localhost/phone").await;
+    let mut laptop = cluster.harness(2).client("juliet@localhost/laptop").await;
+    cluster.settle().await;
+
+    // The row is given back, so node 1 locks it for a replay in the background.
+    cluster.stall_next_request(1);
+    holder.drop_connection().await;
+    let clients = async {
+        until(|| phone.session.account.in_flight_usage().rows > 0).await;
+        laptop.sends("<presence/>").await;
+        assert_eq!(ids(&mut laptop), [""; 0], "node 1 has locked the row");
+        phone.leaves().await;
+    };
+    tokio::join!(cluster.settle(), clients);
+    cluster.settle().await;
+    assert_eq!(ids(&mut laptop), ["1"]);
+}
+
+async fn juliet_with_unacked_message(cluster: &ClusterHarness, node: u64) -> Client {
+    let mut romeo = romeo(cluster).await;
+    let mut juliet = cluster.harness(node).online("juliet@localhost/balcony").await;
+    cluster.settle().await;
+    romeo.sends(&numbered(1)).await;
+    cluster.settle().await;
+    assert_eq!(ids(&mut juliet), ["1"]);
+    juliet
+}
