@@ -4,8 +4,9 @@
 
 use std::time::Duration;
 
+use protocol::{StreamCondition, StreamError};
 use router::SessionEntry;
-use testkit::{test_cluster::ClusterHarness, test_router::jid};
+use testkit::{test_cluster::ClusterHarness, test_router::jid, wait::until};
 
 use crate::cluster::{
     offline::{ids, numbered, pin_sequencer, romeo_and_juliet, with_remote_sequencer},
@@ -174,4 +175,30 @@ async fn stored_messages_do_not_overtake_those_in_transit() {
     cluster.heal(1, 2);
     cluster.settle().await;
     assert_eq!(ids(&mut juliet), ["1", "2", "3"]);
+}
+
+#[tokio::test]
+async fn resumption_that_fails_during_rejoin_loses_no_message() {
+    let (cluster, mut romeo, juliet) = romeo_and_juliet(3).await;
+    romeo.sends(&numbered(1)).await;
+    cluster.settle().await;
+    cluster.expel(2).await;
+
+    // Node 2 is active again, but has yet to republish the session.
+    cluster.fail_session_publications(2, u32::MAX);
+    let resume = async {
+        until(|| cluster.harness(2).router.is_active()).await;
+        assert!(cluster.try_resume(&juliet, 2, 3).await.is_err());
+        cluster.fail_session_publications(2, 0);
+    };
+    tokio::join!(cluster.join(2), resume);
+    cluster.settle().await;
+
+    // The next login displaces the session, which is frozen on node 2.
+    let conflict = StreamError::with_text(StreamCondition::Conflict, "replaced");
+    juliet.session.close(conflict);
+    juliet.session.ended().await;
+    let mut juliet = cluster.harness(3).client("juliet@localhost/balcony").await;
+    juliet.sends("<presence/>").await;
+    assert_eq!(receives(&cluster, &mut juliet, 1).await, ["1"]);
 }
