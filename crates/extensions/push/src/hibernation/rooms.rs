@@ -39,8 +39,8 @@ const RETRY_DELAY: Duration = Duration::from_secs(2);
 /// IQ ID for self-pings. Responses with this ID are not forwarded to the client.
 pub(super) const PING_ID: &str = "sleep-ping";
 /// Session flag: [`JoinedRooms`] may miss a join that a room has confirmed. After the client leaves a room, its
-/// messages may still be on their way, even to the session's next node. An adopted session's record may predate a
-/// confirmation.
+/// messages may still be on their way, even to the session's next node. A kick or a rejection may cross a join that
+/// succeeds. An adopted session's record may predate a confirmation.
 pub(super) const UNTRACKED_JOINS_FLAG: &str = "untracked-joins";
 
 /// The rooms that one session has joined or is joining.
@@ -338,19 +338,14 @@ impl RoomTracker {
     /// Tracks a client's outbound presence. Called before the presence is routed.
     pub(crate) fn on_presence_sending(&self, session: &Session, presence: &Stanza) {
         let mut state = hibernation_state(session).lock();
-        let room_count = state.rooms.0.len();
-        state.rooms.on_presence_sent(presence);
-        if state.rooms.0.len() < room_count {
-            // Set under the lock, so that whoever misses the room also sees the flag.
-            session.set_flag(UNTRACKED_JOINS_FLAG);
-        }
+        update_rooms(session, &mut state.rooms, |rooms| rooms.on_presence_sent(presence));
     }
 
     /// Stops tracking a pending join whose presence was rejected.
     pub(crate) fn on_presence_rejected(&self, session: &Session, presence: &Stanza) {
         let rooms = &mut hibernation_state(session).lock().rooms;
         if let Some(to) = presence.to.as_ref().filter(|to| !rooms.is_occupant(to)) {
-            rooms.remove(to);
+            update_rooms(session, rooms, |rooms| rooms.remove(to));
         }
     }
 
@@ -365,7 +360,9 @@ impl RoomTracker {
         let mut state = hibernation_state(session).lock();
         let snapshot = |room: &mut JoinedRoom| (room.occupant.clone(), room.standing);
         let before = state.rooms.find(from).map(snapshot);
-        let occupant_to_leave = state.rooms.apply_event(from, &event, is_hibernating);
+        let occupant_to_leave = update_rooms(session, &mut state.rooms, |rooms| {
+            rooms.apply_event(from, &event, is_hibernating)
+        });
         if matches!(event, RoomEvent::Joined | RoomEvent::Created)
             && let Some(room) = state.rooms.find(from)
         {
@@ -475,7 +472,7 @@ impl RoomTracker {
         let may_have_joined = match standing {
             Some(JoinState::Occupant | JoinState::Dropped) => true,
             Some(JoinState::Entering) => false,
-            // A join is not tracked if it crosses a removal from the room.
+            // A join is not tracked if the list is full.
             None => session
                 .directed_recipients()
                 .iter()
@@ -491,6 +488,17 @@ impl RoomTracker {
             occupied.map(|room| (room.occupant.to_bare(), None)).collect();
         restore_rooms(session, JoinedRooms(rooms));
     }
+}
+
+/// Applies `change` to the session's `rooms`, and sets [`UNTRACKED_JOINS_FLAG`] if it removes one. The caller holds the
+/// lock, so whoever misses the room also sees the flag.
+fn update_rooms<T>(session: &Session, rooms: &mut JoinedRooms, change: impl FnOnce(&mut JoinedRooms) -> T) -> T {
+    let room_count = rooms.0.len();
+    let result = change(rooms);
+    if rooms.0.len() < room_count {
+        session.set_flag(UNTRACKED_JOINS_FLAG);
+    }
+    result
 }
 
 /// Hashes the occupant ID in a room's stanza, consistently across nodes.
