@@ -12,7 +12,8 @@
 //!    before it responds or reports a release.
 //!
 //! If two nodes lock the same row concurrently, each queries the other. The node with the higher ID yields by dropping
-//! its lock and reporting the row as free.
+//! its lock and reporting the row as free. The query that it yields to may have timed out long ago, so it repeats steps 2
+//! to 4 unless a peer has reported the row as in flight.
 //!
 //! A peer that does not respond in time may be holding the rows, so they stay in the log and the replay is retried
 //! after a short delay. If that peer fails, every node with sessions for the account retries immediately.
@@ -115,6 +116,11 @@ impl<'a> Locks<'a> {
         }
     }
 
+    /// Returns whether any of the locks has been yielded to a peer.
+    fn has_yielded(&self) -> bool {
+        self.rows.iter().any(|row| !self.account.in_flight().contains(*row))
+    }
+
     /// Confirms the locks, putting their rows in flight to `session` so that they can no longer be yielded. Returns the
     /// rows that had not been yielded already. `rows` must include every locked row.
     fn confirm(mut self, session: &Session, rows: &[StoredMessage]) -> HashSet<LogId> {
@@ -193,8 +199,13 @@ impl Replayer {
         let page = log.undelivered_page(account.id.into(), cursor.after, PAGE_ROWS).await?;
         let mut rows = page.rows;
         let is_last = page.next.is_none();
-        let mut locks = Locks::new(account, &rows);
-        let returning = self.drop_remote_locks(router, &mut locks, &rows, cursor).await?;
+        let (mut locks, returning) = loop {
+            let mut locks = Locks::new(account, &rows);
+            let returning = self.drop_remote_locks(router, &mut locks, &rows, cursor).await?;
+            if !locks.has_yielded() {
+                break (locks, returning);
+            }
+        };
 
         // The rows must not overtake carbons and delivered messages that the session has missed.
         if !locks.rows.is_empty() && router.sequencer.may_have_gap(router, session) {
