@@ -54,8 +54,9 @@ impl Router {
         let undelivered = undelivered.into_iter().map(InboxEntry::Stanza);
         let mut queued: VecDeque<_> = undelivered.chain(session.inbox.close_and_take()).collect();
 
+        // A running replay counts too, because peers skip the rows that it has locked.
+        let is_replay_due = !session.inbox.is_replay_complete();
         // Make sure that other sessions receive the undelivered messages before newer ones.
-        let is_replay_due = session.inbox.remaining() != RemainingMessages::Nothing;
         let hold_guard = (is_replay_due || !queued.is_empty()).then(|| self.replayer.hold_for_other_sessions(session));
         for entry in &mut queued {
             if let InboxEntry::Stanza(delivery) = entry {
