@@ -30,6 +30,7 @@
 //! | failure | result |
 //! |---|---|
 //! | the old node fails or times out before step 2 | `item-not-found`; the session dies with its node, or keeps waiting there for its client |
+//! | the old node has rejoined, but has yet to republish the session | `item-not-found`; the compare-and-set finds no entry, and the session ends as in the next row |
 //! | the new node fails or stalls before step 3 | the old node withdraws its entry, so that a late compare-and-set fails, and ends the session; its rows go to other sessions or stay in the log |
 //! | step 3 commits, but the new node times out waiting for it | the new node ends the session; once its entry is removed, the old node ends its copy without announcing it again |
 //! | the old node fails after step 3 | `item-not-found`, unless it had forwarded everything; the session ends, and its rows go to other sessions or stay in the log |
