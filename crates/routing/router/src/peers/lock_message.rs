@@ -227,7 +227,12 @@ impl Replayer {
             }
         }
 
+        let locked_count = locks.rows.len();
         let confirmed = locks.confirm(session, &rows);
+        if confirmed.len() < locked_count {
+            // Another thread has just yielded a lock, possibly to a query that nobody is waiting for.
+            self.schedule_replay(router, account, RETRY_DELAY);
+        }
         cursor.after = rows.last().map(|row| row.id).or(cursor.after);
         cursor.is_at_end = is_last && first_out_of_order.is_none();
         if cursor.is_at_end {
