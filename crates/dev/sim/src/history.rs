@@ -41,7 +41,7 @@ pub(crate) enum Event {
     Resumed(Device, Node),
     /// The device voluntarily dropped its connection or logged out.
     WentOffline(Device),
-    /// The device queried an archive for the messages after this ID. Informational only.
+    /// The device queried an archive for the messages after this ID. It queries a room's after each join.
     CatchingUp(Device, Entity, Option<String>),
     /// The stream ended or timed out, for the given reason.
     Disconnected(Device, Node, String),

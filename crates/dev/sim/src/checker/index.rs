@@ -465,6 +465,39 @@ impl<'a> Index<'a> {
             && message.acknowledged_at.is_none_or(is_recent)
     }
 
+    /// Returns whether the bounce at `position` in the history may come from a room that lost the sender when its node shut
+    /// down during a database outage. The message must date from those faults, and the sender must not have rejoined yet.
+    pub(super) fn may_follow_removal(&self, id: &str, error: &str, position: usize) -> bool {
+        let Some(message) = self.messages.get(id) else {
+            return false;
+        };
+        if !matches!(message.to, Entity::Room(_)) || !error.starts_with("not-acceptable") {
+            return false;
+        }
+
+        let at = self.events[position].0;
+        let round_start = self.round(at).start;
+        if !self.faults(round_start..at).into_iter().any(Fault::stops_database) {
+            return false;
+        }
+
+        let mut faults_when_sent = None;
+        let mut lost_nodes = Vec::new();
+        let earlier = self.events[..position].iter().rev();
+        for (time, event) in earlier.take_while(|(time, _)| *time > round_start) {
+            match event {
+                Event::Sent { message: other, .. } if other.as_str() == id && faults_when_sent.is_none() => {
+                    faults_when_sent = Some(self.recent_faults(*time));
+                }
+                Event::Disconnected(device, node, _) if *device == message.from => lost_nodes.push(*node),
+                Event::LoggedIn(device, _) if *device == message.from => break,
+                Event::CatchingUp(device, archive, _) if *device == message.from && *archive == message.to => break,
+                _ => {}
+            }
+        }
+        faults_when_sent.is_some_and(|faults| lost_nodes.iter().any(|node| faults.contains(&Fault::Shutdown(*node))))
+    }
+
     /// Returns whether the archive's owner blocked the sender later in the round, which discards undelivered messages.
     pub(super) fn may_discard(&self, message: &Message<'_>, archive: Entity) -> bool {
         self.may_block_sender(message, archive, self.round(message.sent_at).end)

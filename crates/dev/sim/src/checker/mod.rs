@@ -674,12 +674,14 @@ impl Checker<'_> {
                         self.report(Anomaly::UnexplainedDisconnect, *at, format!("{event:?}"));
                     }
                 }
-                Event::Bounced(id, _) => {
+                Event::Bounced(id, error) => {
                     let is_revoked = index
                         .messages
                         .get(id.as_str())
                         .is_some_and(|message| index.may_reject(message) || index.may_reject_original(message, *at));
-                    if !is_revoked && index.recent_faults(*at).is_empty() && !index.may_be_queued_bounce(id, position) {
+                    let is_delayed =
+                        index.may_be_queued_bounce(id, position) || index.may_follow_removal(id, error, position);
+                    if !is_revoked && index.recent_faults(*at).is_empty() && !is_delayed {
                         self.report(Anomaly::UnexplainedBounce, *at, format!("{event:?}"));
                     }
                 }

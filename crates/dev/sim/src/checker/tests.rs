@@ -495,6 +495,41 @@ fn bounce_from_fault_may_wait_for_resumption() {
 }
 
 #[test]
+fn room_may_bounce_late_if_it_lost_sender_in_shutdown_during_outage() {
+    let alice = desktop(Alice);
+    let message = sent("a", Alice, TO_BOARD);
+    let bounce = bounced("not-acceptable: you are not in this room");
+    let disconnect = Event::Disconnected(alice, 2, "connection closed".into());
+    let script = Script::default()
+        .fault(Fault::Shutdown(2), 5, 7)
+        .at(6, disconnect.clone())
+        .fault(Fault::DatabaseOutage, 8, 20)
+        .at(9, Event::Resumed(alice, 1))
+        .at(10, message.clone())
+        .at(22, Event::Recovered)
+        .at(29, Event::CatchingUp(alice, Entity::Room(Lobby), None))
+        .at(30, bounce.clone())
+        .expect(&[]);
+
+    for unexplained in [
+        script.clone().without(&disconnect),
+        script.clone().without(&Event::Injected(Fault::DatabaseOutage)),
+        script
+            .clone()
+            .without(&Event::Injected(Fault::Shutdown(2)))
+            .fault(Fault::Crash(2), 5, 7),
+        script.clone().without(&message).at(28, message.clone()),
+        script.clone().without(&message).at(10, sent("a", Alice, TO_BOB)),
+        script.clone().without(&bounce).at(30, bounced("internal-server-error")),
+        script.clone().at(29, Event::CatchingUp(alice, TO_BOARD, None)),
+        script.clone().at(29, Event::LoggedIn(alice, 1)),
+        script.at(29, Event::Checkpoint),
+    ] {
+        unexplained.expect(&[UnexplainedBounce]);
+    }
+}
+
+#[test]
 fn bounce_after_ack_requires_resend_fault_and_deleted_recipient() {
     let erin = Entity::User(Erin);
     let script = Script::one_message(erin)
