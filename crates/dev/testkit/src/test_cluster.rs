@@ -5,14 +5,17 @@
 //! account has a sequencer.
 
 pub mod across_nodes;
+mod directory_lag;
 mod fake_network;
+mod paused_sender;
 mod resumption;
 
 use std::{collections::HashMap, path::Path, sync::Arc, time::Duration};
 
 use fake_network::Endpoint;
 pub(crate) use fake_network::FakeNetwork;
-use router::{Router, SessionEntry};
+pub use paused_sender::PausedSender;
+use router::{Feature, Router, SessionEntry};
 use sqlx::{Connection as _, Executor as _, SqliteConnection};
 use storage::{GroupId, ListedMember, Takeover, TakeoverReason};
 use tempfile::TempDir;
@@ -38,11 +41,22 @@ impl ClusterHarness {
     /// Starts a cluster of `count` nodes.
     pub async fn open(count: u64) -> Self {
         let cluster = Self::standalone(count).await;
-        for node in 1..=count {
-            cluster.join(node).await;
-        }
-        cluster.deliver_frames().await;
+        cluster.join_all().await;
         cluster
+    }
+
+    /// Like [`Self::open`], but all nodes run `feature` in place of the adapter for rooms.
+    pub async fn open_with_feature(count: u64, feature: Arc<dyn Feature>) -> Self {
+        let cluster = Self::start(count, Some(feature)).await;
+        cluster.join_all().await;
+        cluster
+    }
+
+    async fn join_all(&self) {
+        for (node, harness) in (1..).zip(&self.harnesses) {
+            self.join_router(node, &harness.router).await;
+        }
+        self.deliver_frames().await;
     }
 
     /// Starts `count` standalone nodes that share a database.
@@ -50,16 +64,24 @@ impl ClusterHarness {
     /// # Panics
     /// If a temporary directory cannot be created.
     pub async fn standalone(count: u64) -> Self {
+        Self::start(count, None).await
+    }
+
+    async fn start(count: u64, custom_feature: Option<Arc<dyn Feature>>) -> Self {
         let dir = tempfile::tempdir().expect("failed to create a temporary directory");
         let network = Arc::new(FakeNetwork::default());
         let mut harnesses = Vec::new();
         let mut room_features = Vec::new();
         for node in 1..=count {
-            let feature = Arc::new(RoomFeature::default());
-            let mut harness = start_harness(dir.path(), node, &feature).await;
+            let room_feature = Arc::new(RoomFeature::default());
+            let feature: Arc<dyn Feature> = match &custom_feature {
+                Some(feature) => feature.clone(),
+                None => room_feature.clone(),
+            };
+            let mut harness = start_harness(dir.path(), node, feature).await;
             harness.network = Some(network.clone());
             harnesses.push(harness);
-            room_features.push(feature);
+            room_features.push(room_feature);
         }
         Self {
             harnesses,
@@ -335,7 +357,7 @@ impl ClusterHarness {
     }
 
     /// Delivers the queued frames without waiting for the work they trigger.
-    pub(crate) async fn deliver_frames(&self) {
+    pub async fn deliver_frames(&self) {
         self.network.deliver_frames().await;
     }
 
@@ -367,13 +389,13 @@ impl ClusterHarness {
     }
 }
 
-async fn start_harness(dir: &Path, node: u64, feature: &Arc<RoomFeature>) -> Harness {
+async fn start_harness(dir: &Path, node: u64, feature: Arc<dyn Feature>) -> Harness {
     crate::databases::copy_sqlite_template(&dir.join("hearth.db"))
         .await
         .expect("failed to copy the database template");
     let url = database_url(dir);
     let node = u16::try_from(node).expect("node number should fit in u16");
-    Harness::with_shared_database(&url, node, Arc::clone(feature) as _).await
+    Harness::with_shared_database(&url, node, feature).await
 }
 
 fn database_url(dir: &Path) -> String {

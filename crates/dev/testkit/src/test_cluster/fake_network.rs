@@ -16,6 +16,8 @@ use protocol::Jid;
 use router::{BoxFuture, Peers, PublishError, Router, SessionEntry};
 use tokio::sync::{Notify, watch};
 
+use super::{directory_lag::DirectoryEvent, paused_sender::SendPause};
+
 /// Polling interval for delayed requests, session moves and withdrawals.
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
@@ -28,7 +30,7 @@ pub(crate) struct FakeNetwork {
 #[derive(Default)]
 pub(super) struct State {
     pub(super) routers: BTreeMap<u64, Weak<Router>>,
-    /// All published sessions. Changes are immediately visible to every node.
+    /// All published sessions. Changes are immediately visible to every node that is not lagging.
     pub(super) sessions: HashMap<Jid, SessionEntry>,
     /// Queued frames for each `(from, to)` link.
     pub(super) frames: BTreeMap<(u64, u64), VecDeque<Bytes>>,
@@ -59,6 +61,10 @@ pub(super) struct State {
     pub(super) decisions_delayed: bool,
     /// While set, ended sessions stay in the directory.
     pub(super) withdrawals_delayed: bool,
+    /// The directory changes that each lagging node has yet to apply, oldest first.
+    pub(super) directory_backlogs: HashMap<u64, VecDeque<DirectoryEvent>>,
+    /// Blocks the next thread that sends a matching frame.
+    pub(super) send_pause: Option<SendPause>,
 }
 
 /// A node's handle to the network.
@@ -93,10 +99,28 @@ impl State {
         let is_ours = |entry: &SessionEntry| (entry.node, entry.generation) == (me, generation);
         if self.sessions.get(full).is_some_and(is_ours) {
             self.sessions.remove(full);
-            for (_, router) in self.others(me) {
-                router.on_remote_session_ended(full, me, generation);
+            let event = DirectoryEvent::Withdrawn {
+                jid: full.clone(),
+                node: me,
+                generation,
+            };
+            for router in self.announce(me, &event) {
+                event.apply(&router);
             }
         }
+    }
+
+    /// Queues a directory change for the lagging nodes, and returns the routers that must apply it now. Those exclude
+    /// `me`, as in [`Self::others`].
+    fn announce(&mut self, me: u64, event: &DirectoryEvent) -> Vec<Arc<Router>> {
+        for backlog in self.directory_backlogs.values_mut() {
+            backlog.push_back(event.clone());
+        }
+        self.others(me)
+            .into_iter()
+            .filter(|(node, _)| !self.directory_backlogs.contains_key(node))
+            .map(|(_, router)| router)
+            .collect()
     }
 
     /// Returns the routers of all members except `me`. Pass 0 to include every member.
@@ -206,8 +230,10 @@ impl Peers for Endpoint {
                 return Err(PublishError::Taken(Box::new(other.clone())));
             }
             state.sessions.insert(entry.jid.clone(), entry.clone());
-            for (_, router) in state.others(entry.node) {
-                router.on_remote_session(entry.clone());
+            let node = entry.node;
+            let event = DirectoryEvent::Published(entry);
+            for router in state.announce(node, &event) {
+                event.apply(&router);
             }
             Ok(())
         })
@@ -221,6 +247,7 @@ impl Peers for Endpoint {
             while network.state.lock().decisions_delayed {
                 tokio::time::sleep(POLL_INTERVAL).await;
             }
+            let event = DirectoryEvent::Published(entry.clone());
             let routers = {
                 let mut state = network.state.lock();
                 if !state.is_member(entry.node) {
@@ -232,10 +259,10 @@ impl Peers for Endpoint {
                     None => return Err(PublishError::Ended),
                 }
                 state.sessions.insert(entry.jid.clone(), entry.clone());
-                state.others(0)
+                state.announce(0, &event)
             };
-            for (_, router) in routers {
-                router.on_remote_session(entry.clone());
+            for router in routers {
+                event.apply(&router);
             }
             Ok(())
         })
@@ -247,8 +274,9 @@ impl Peers for Endpoint {
             Some(existing) if existing.is_same(&entry) => *existing = entry.clone(),
             _ => return,
         }
-        for (_, router) in state.others(self.me) {
-            router.on_remote_session(entry.clone());
+        let event = DirectoryEvent::Published(entry);
+        for router in state.announce(self.me, &event) {
+            event.apply(&router);
         }
     }
 
@@ -269,6 +297,11 @@ impl Peers for Endpoint {
     }
 
     fn send(&self, node: u64, frame: Bytes) -> Result<Duration, Bytes> {
+        let pause = self.network.state.lock().send_pause.take_if(|it| it.matches(&frame));
+        if let Some(pause) = pause {
+            pause.block();
+        }
+
         let mut state = self.network.state.lock();
         if !state.is_member(node) || !state.is_member(self.me) {
             return Err(frame);
