@@ -75,14 +75,14 @@ impl CarbonRecipients {
         entries: &Entries,
         is_excluded: impl Fn(&Jid, Option<i8>) -> bool,
     ) -> Self {
-        let local = sessions.iter().filter(|session| session.has_carbons());
-        // A moving session can briefly be in both tables. Its local inbox forwards to the new node. A different
-        // session that is only trying to bind the same full JID forwards nothing.
+        let local = sessions
+            .iter()
+            .filter(|session| session.has_carbons() && !session.yields_to(entries));
+        // A moving session can briefly be in both tables. Its local inbox forwards to the new node.
         let is_moving = |entry: &SessionEntry| {
             sessions
                 .iter()
-                .filter(|session| !session.is_tentative())
-                .any(|session| entry.is_same_login(session))
+                .any(|session| entry.is_same_login(session) && !session.yields_to(entries))
         };
         let remote = entries.iter().filter(|entry| entry.has_carbons && !is_moving(entry));
         let mut recipients = Self {

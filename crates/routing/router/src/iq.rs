@@ -149,7 +149,9 @@ fn forward(
     is_stranger: bool,
 ) -> Result<bool, StanzaError> {
     let _guard = router.cluster_state().routing_guard(to.bare_str());
-    if let Some(session) = router.directory().find(to) {
+    let local = router.directory().find(to);
+    let entries = router.session_table.reachable_sessions(flow, to.bare_str());
+    if let Some(session) = local.filter(|session| !session.yields_to(&entries)) {
         if is_stranger && !session.is_known_to_sender(&flow.stanza) {
             return Ok(false);
         }
@@ -161,12 +163,11 @@ fn forward(
         let delivery = Delivery::new(flow.take_stanza());
         match router.enqueue_with_hooks(&session, delivery, |delivery| session.inbox.push(delivery)) {
             Ok(()) => return Ok(true),
-            // The session may have just moved to another node.
+            // The session may have just been displaced.
             Err(rejected) => flow.stanza = *rejected.into_delivery().stanza,
         }
     }
 
-    let entries = router.session_table.reachable_sessions(flow, to.bare_str());
     let entry = entries.into_iter().find(|entry| entry.jid == *to);
     Ok(entry.is_some_and(|entry| match is_stranger {
         true => send_stranger_request(router, flow, &entry),

@@ -391,9 +391,11 @@ impl Session {
         self.flags.lock().extend(snapshot.flags.into_iter().map(Cow::Owned));
     }
 
-    /// Returns whether the session is still binding its full JID, and may lose it to a session on a peer.
-    pub(crate) fn is_tentative(&self) -> bool {
-        self.is_tentative.load(Ordering::Acquire)
+    /// Returns whether one of these remote sessions has the same full JID and takes precedence, because this one is still
+    /// binding it or is about to end. A session that is moving takes precedence itself, and forwards its stanzas.
+    pub(crate) fn yields_to(&self, entries: &[Arc<SessionEntry>]) -> bool {
+        entries.iter().any(|entry| entry.jid == self.jid)
+            && (self.is_tentative.load(Ordering::Acquire) || self.inbox.is_closed() || self.inbox.is_ending())
     }
 
     pub(crate) fn set_tentative(&self, is_tentative: bool) {

@@ -51,8 +51,8 @@ impl MessageDelivery {
     fn find_route_once(&self, flow: &RoutingState<'_>, to: &Jid) -> Route {
         let mut sessions = self.directory.sessions(to.bare_str());
         let mut entries = self.session_table.reachable_sessions(flow, to.bare_str());
-        // A pending bind must not divert messages from the session that holds the full JID.
-        sessions.retain(|session| !session.is_tentative() || entries.iter().all(|entry| entry.jid != session.jid));
+        // Neither a pending bind nor a displaced session may divert messages from the one that holds the full JID.
+        sessions.retain(|session| !session.yields_to(&entries));
         // A moving session can briefly be in both tables. Prefer the local inbox, which forwards to the new node.
         entries.retain(|entry| sessions.iter().all(|session| session.jid != entry.jid));
         let mut route = choose_route(&flow.stanza, to, &sessions, &entries);
