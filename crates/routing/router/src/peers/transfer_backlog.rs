@@ -71,7 +71,12 @@ impl SessionTransfers {
         let Some(moved_to) = transfer.moved_to.clone() else {
             return false;
         };
-        let is_flushed = moved_to.must_flush.is_subset(&transfer.flushed) && !self.incoming.contains(session);
+        if moved_to.has_local_senders && !is_complete {
+            return false;
+        }
+        let is_flushed = moved_to.must_flush.is_subset(&transfer.flushed)
+            && !moved_to.has_local_senders
+            && !self.incoming.contains(session);
         let is_complete = is_complete || is_flushed;
         // A closed inbox may have rejected stanzas.
         let is_intact = is_flushed && !session.inbox.is_closed();

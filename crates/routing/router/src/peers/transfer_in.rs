@@ -187,6 +187,10 @@ impl SessionTransfers {
             return Err(TransferError::Unknown);
         }
         router.sequencer.add_transferred(router, &session, position);
+        // A sender that has just missed the new session must still find the old entry.
+        self.cluster_state
+            .remote_sessions
+            .wait_for_senders(session.jid.bare_str());
         // Recheck the login. If access was revoked while the session was in transit, both nodes may have missed it.
         self.resync.request(storage::Invalidation::Access(account.id));
         match self.cluster_state.peers().replace(&entry, session.entry()).await {

@@ -66,6 +66,8 @@ pub(super) struct TransferDestination {
     pub(super) generation: u64,
     /// Nodes whose flush notices are required to complete the transfer.
     pub(super) must_flush: HashSet<u64>,
+    /// Whether a thread on this node may still be about to queue a stanza for the old session.
+    pub(super) has_local_senders: bool,
 }
 
 impl OutgoingTransfers {
@@ -385,6 +387,7 @@ impl SessionTransfers {
             transfer.moved_to = Some(TransferDestination {
                 generation: entry.generation,
                 must_flush,
+                has_local_senders: true,
             });
             (transfer.session.clone(), transfer.is_successor_published)
         };
@@ -404,10 +407,19 @@ impl SessionTransfers {
                 .put(SessionEntry { is_invisible, ..entry });
         }
 
-        // Remove the session before marking it unavailable. A sender that finds it unavailable repeats its lookup, and
-        // must then see only the new entry.
+        // A sender that has already found the old session must not see it unavailable or closed. It would not look
+        // again, provided that another device accepts the message.
         self.directory.remove(&session);
+        self.cluster_state
+            .remote_sessions
+            .wait_for_senders(session.jid.bare_str());
         session.retire();
+        if let Some(transfer) = self.outgoing.by_generation.lock().get_mut(&generation)
+            && let Some(moved_to) = &mut transfer.moved_to
+        {
+            moved_to.has_local_senders = false;
+        }
+
         self.device_hooks.moved_away(router, &session);
         let late_viewers = session.viewers.finish_export();
         if !late_viewers.is_empty() {
@@ -441,6 +453,7 @@ impl SessionTransfers {
                     transfer.moved_to.get_or_insert(TransferDestination {
                         generation: entry.generation,
                         must_flush: HashSet::new(),
+                        has_local_senders: false,
                     });
                 }
                 match transfer.moved_to {

@@ -293,7 +293,7 @@ async fn try_fill(router: &Arc<Router>, session: &Arc<Session>) -> bool {
     else {
         return true;
     };
-    let mut missed = match read_missed(router, session, after).await {
+    let missed = match read_missed(router, session, after).await {
         Ok(Some(missed)) => missed,
         Ok(None) => {
             let text = "too many messages were missed during a failover; reconnect to catch up";
@@ -308,12 +308,24 @@ async fn try_fill(router: &Arc<Router>, session: &Arc<Session>) -> bool {
 
     let account = &session.account;
     let _lock = account.delivery_lock().await;
-    // A transfer may have started during the read.
+    let _hold = HoldGuard::new(session);
+    if !close(router, session, version, missed) {
+        return false;
+    }
+    // Unarchived and older undelivered messages are merged in by ID.
+    router.replayer.replay_to_any(router, account).await;
+    true
+}
+
+/// Replaces the gap with the missed messages. Returns `false` if a transfer or another failure has intervened since they
+/// were read.
+fn close(router: &Arc<Router>, session: &Arc<Session>, version: u32, mut missed: Vec<(LogId, InboxEntry)>) -> bool {
+    // A transfer that starts after the check reports no gap, so it must wait for the messages.
+    let _guard = router.cluster_state.routing_guard(session.jid.bare_str());
     if router.transfers.is_leaving(session) {
         return false;
     }
 
-    let _hold = HoldGuard::new(session);
     let gap = {
         let mut position = session.position.0.lock();
         let Some(gap) = position.gap.take_if(|gap| gap.version == version) else {
@@ -328,8 +340,6 @@ async fn try_fill(router: &Arc<Router>, session: &Arc<Session>) -> bool {
     if gap.is_holding {
         session.inbox.release_messages();
     }
-    // Unarchived and older undelivered messages are merged in by ID.
-    router.replayer.replay_to_any(router, account).await;
     true
 }
 
