@@ -174,7 +174,10 @@ impl SessionTable {
     /// the cluster, and pass the result to [`Router::on_sessions_lost`](crate::Router::on_sessions_lost).
     #[must_use]
     pub fn take_ended_remote_sessions(&self, has_ended: impl Fn(&SessionEntry) -> bool) -> Vec<Arc<SessionEntry>> {
-        self.cluster_state.remote_sessions.take(has_ended)
+        let remote_sessions = &self.cluster_state.remote_sessions;
+        // A snapshot that still lists a session on this node predates its move.
+        remote_sessions
+            .take(|entry| has_ended(entry) && remote_sessions.moved_from(entry).is_none_or(|old| has_ended(&old)))
     }
 
     /// Publishes any change to the session since `entry` was created, including its end.

@@ -31,7 +31,7 @@ impl Router {
     pub fn on_remote_session(&self, entry: SessionEntry) {
         let node = entry.node;
         let old_entry = if node == self.cluster_state().me() {
-            self.cluster_state().remote_sessions.remove_predecessor(&entry.jid)
+            self.cluster_state().remote_sessions.remove_predecessor(&entry)
         } else {
             self.inbound.add_remote_session(entry)
         };

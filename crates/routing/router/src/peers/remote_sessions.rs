@@ -3,7 +3,7 @@
 //! The table may hold a million entries, so keys are borrowed from the entries instead of being stored separately.
 
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     hash::BuildHasher,
     sync::{
         Arc,
@@ -27,6 +27,9 @@ struct Shard {
     entries: RwLock<HashTable<Entries>>,
     /// The `(node, generation)` of each session whose latest presence was unavailable. Locked after `entries`.
     announced_unavailable: Mutex<BTreeSet<(u64, u64)>>,
+    /// For each session that has left this node but is not in the cluster's directory yet, the entry that it had here.
+    /// Keyed by the new `(node, generation)`, and locked after `entries`.
+    moved_from: Mutex<BTreeMap<(u64, u64), SessionEntry>>,
     /// Sessions that recently ended or became unavailable. Locked after `entries`.
     departures: Mutex<Departures>,
     /// Read-locked from looking up a session until the stanza has been sent to it.
@@ -140,6 +143,23 @@ impl RemoteSessions {
         self.shard(bare).0.routing_guard.is_locked()
     }
 
+    /// Inserts a session that has left this node, before the cluster's directory reports the move. Until then, the
+    /// directory may still report updates to `old_entry`, which must not displace it.
+    pub(super) fn put_moved(&self, entry: SessionEntry, old_entry: SessionEntry) {
+        let (shard, _) = self.shard(entry.jid.bare_str());
+        shard
+            .moved_from
+            .lock()
+            .insert((entry.node, entry.generation), old_entry);
+        self.put(entry);
+    }
+
+    /// Returns the entry that a session inserted by [`Self::put_moved`] had on this node.
+    pub(crate) fn moved_from(&self, entry: &SessionEntry) -> Option<SessionEntry> {
+        let (shard, _) = self.shard(entry.jid.bare_str());
+        shard.moved_from.lock().get(&(entry.node, entry.generation)).cloned()
+    }
+
     /// Inserts or updates a session, and returns the previous entry for its full JID.
     pub(crate) fn put(&self, entry: SessionEntry) -> Option<Arc<SessionEntry>> {
         let (shard, hash) = self.shard(entry.jid.bare_str());
@@ -158,7 +178,7 @@ impl RemoteSessions {
             Entry::Occupied(mut occupied) => {
                 let entries = occupied.get_mut();
                 if let Some(other) = entries.iter_mut().find(|other| other.jid == entry.jid) {
-                    let is_announced = shard.clear_announced(other.node, other.generation);
+                    let is_announced = shard.forget(other.node, other.generation);
                     if entry.priority.is_none() {
                         shard.departures.lock().record(other, is_announced);
                     }
@@ -172,9 +192,13 @@ impl RemoteSessions {
         None
     }
 
-    /// Removes and returns the entry for a full JID that now belongs to a local session.
-    pub(crate) fn remove_predecessor(&self, full_jid: &Jid) -> Option<Arc<SessionEntry>> {
+    /// Removes and returns the entry whose full JID now belongs to this local session.
+    pub(crate) fn remove_predecessor(&self, local: &SessionEntry) -> Option<Arc<SessionEntry>> {
+        let full_jid = &local.jid;
         let before = self.find(full_jid)?;
+        if self.moved_from(&before).is_some_and(|old| old.is_same(local)) {
+            return None;
+        }
         self.remove(full_jid, before.node, before.generation);
         self.shard(full_jid.bare_str()).0.departures.lock().remove(full_jid);
         Some(before)
@@ -213,7 +237,7 @@ impl RemoteSessions {
         };
         let entries = occupied.get_mut();
         let before = entries.len();
-        let is_announced = shard.clear_announced(node, generation);
+        let is_announced = shard.forget(node, generation);
         if let Some(index) = entries
             .iter()
             .position(|entry| (entry.node, entry.generation) == (node, generation))
@@ -235,7 +259,7 @@ impl RemoteSessions {
                 entries.retain(|entry| {
                     let should_take = is_gone(entry);
                     if should_take {
-                        if shard.clear_announced(entry.node, entry.generation) {
+                        if shard.forget(entry.node, entry.generation) {
                             Arc::make_mut(entry).priority = None;
                         }
                         taken.push(entry.clone());
@@ -259,6 +283,12 @@ impl RemoteSessions {
 }
 
 impl Shard {
+    /// Drops the marks of an entry that is being replaced or removed. Returns whether it was announced as unavailable.
+    fn forget(&self, node: u64, generation: u64) -> bool {
+        self.moved_from.lock().remove(&(node, generation));
+        self.clear_announced(node, generation)
+    }
+
     /// Clears the session's "announced as unavailable" mark and returns whether it was set.
     fn clear_announced(&self, node: u64, generation: u64) -> bool {
         self.announced_unavailable.lock().remove(&(node, generation))

@@ -404,7 +404,7 @@ impl SessionTransfers {
             let is_invisible = session.is_invisible();
             self.cluster_state
                 .remote_sessions
-                .put(SessionEntry { is_invisible, ..entry });
+                .put_moved(SessionEntry { is_invisible, ..entry }, session.entry());
         }
 
         // A sender that has already found the old session must not see it unavailable or closed. It would not look
