@@ -190,6 +190,6 @@ pub(crate) fn store_sent(
     } else {
         router.message_events.publish_unstored(flow, event)?;
     }
-    router.carbons.copy_sent(router, account, &flow.stanza, row);
+    router.carbons.copy_sent(router, flow, account, row);
     Ok(())
 }

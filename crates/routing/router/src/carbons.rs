@@ -60,6 +60,21 @@ fn fingerprint(other: &Jid, id: Option<&str>) -> u64 {
     hasher.finish()
 }
 
+/// The row of a message that is being copied.
+#[derive(Clone, Copy)]
+struct CopiedRow {
+    id: LogId,
+    /// Whether the row may advance the sessions' positions.
+    is_in_order: bool,
+}
+
+impl CopiedRow {
+    fn new(router: &Arc<Router>, flow: &RoutingState<'_>, account: &Account, id: LogId) -> Self {
+        let is_in_order = flow.confirm_turn(router, account);
+        Self { id, is_in_order }
+    }
+}
+
 /// The sessions that receive a carbon.
 #[derive(Default)]
 pub(crate) struct CarbonRecipients {
@@ -150,8 +165,16 @@ impl Carbons {
     }
 
     /// Copies an outgoing message to the sender's other clients. `row` is the message's row in the sender's archive.
-    pub(crate) fn copy_sent(&self, router: &Arc<Router>, account: &Account, message: &Stanza, row: Option<LogId>) {
+    pub(crate) fn copy_sent(
+        &self,
+        router: &Arc<Router>,
+        flow: &RoutingState<'_>,
+        account: &Account,
+        row: Option<LogId>,
+    ) {
+        let message = &flow.stanza;
         if should_carbon_copy(message, Carbon::Sent) {
+            let row = row.map(|id| CopiedRow::new(router, flow, account, id));
             self.copy_to_devices(router, account, Carbon::Sent, message, row, |jid, _| {
                 message.from.as_ref() == Some(jid)
             });
@@ -194,6 +217,7 @@ impl Carbons {
         }
         // A client that has just become available needs the carbon too, because another one may take the row.
         let sender = flow.stanza.from.as_ref();
+        let row = row.map(|id| CopiedRow::new(router, flow, account, id));
         let carbons = self.copy_to_devices(router, account, Carbon::Received, &flow.stanza, row, |jid, priority| {
             sender == Some(jid) || row.is_none() && priority.is_some_and(|priority| priority >= 0)
         });
@@ -212,7 +236,7 @@ impl Carbons {
         account: &Account,
         direction: Carbon,
         message: &Stanza,
-        row: Option<LogId>,
+        row: Option<CopiedRow>,
         is_excluded: impl Fn(&Jid, Option<i8>) -> bool,
     ) -> CarbonRecipients {
         let cluster_state = &self.cluster_state;
@@ -220,7 +244,9 @@ impl Carbons {
         let sessions = self.directory.sessions(account.jid.as_str());
         let entries = cluster_state.remote_sessions.sessions(account.jid.as_str());
         let recipients = CarbonRecipients::select(&sessions, &entries, is_excluded);
-        if let Some(row) = row {
+        let position = row.filter(|row| row.is_in_order).map(|row| row.id);
+        let row = row.map(|row| row.id);
+        if let Some(row) = position {
             recipients
                 .local
                 .iter()

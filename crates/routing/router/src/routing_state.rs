@@ -173,6 +173,12 @@ impl<'a> RoutingState<'a> {
         Some(guard)
     }
 
+    /// Returns whether the stanza ID just assigned may advance the positions of the account's sessions. See
+    /// [`Turn::confirm`].
+    pub(crate) fn confirm_turn(&self, router: &Arc<Router>, account: &Account) -> bool {
+        self.turn.as_ref().is_none_or(|turn| turn.confirm(router, account))
+    }
+
     /// Makes the stanza's ack wait for one of its pending commits even if the stanza later bounces.
     ///
     /// A bounce normally stops the ack from waiting for any commit. Call this after queuing a write that happens

@@ -39,6 +39,8 @@ pub(super) enum DeliveryOutcome {
 struct MessageId {
     id: LogId,
     is_stored: bool,
+    /// Whether the ID is known to follow all of the account's earlier messages without a gap.
+    is_in_order: bool,
 }
 
 impl MessageId {
@@ -82,8 +84,10 @@ impl MessageDelivery {
                 .is_archived(account, &flow.stanza, LogDirection::Received);
         let expects_ack =
             flow.seq.is_some() || flow.held_id.is_some() || flow.turn.as_ref().is_some_and(Turn::is_submitted);
+        let id = self.storage.log().next_id();
         let id = MessageId {
-            id: self.storage.log().next_id(),
+            id,
+            is_in_order: flow.confirm_turn(router, account),
             is_stored: is_archived
                 || can_store
                     && (recipients.needs_storage(expects_ack)
@@ -118,7 +122,7 @@ impl MessageDelivery {
         self.message_log.throttle_sender(flow);
 
         let accepted = self.send_to_recipients(router, flow, account, id, &recipients);
-        if is_archived && recipients.has_bystanders {
+        if is_archived && id.is_in_order && recipients.has_bystanders {
             self.forwarder
                 .announce_position(&account.jid, id.id, &recipients.nodes());
         }
@@ -185,6 +189,7 @@ impl MessageDelivery {
         let id = MessageId {
             id: row,
             is_stored: true,
+            is_in_order: true,
         };
         if !self
             .send_to_recipients(router, flow, account, id, &recipients)
@@ -220,7 +225,7 @@ impl MessageDelivery {
             let delivery = self
                 .admission
                 .mark_stranger(session, self.tracer.with_trace(session, id.delivery(stanza), trace));
-            if let Some(row) = id.row() {
+            if let Some(row) = id.row().filter(|_| id.is_in_order) {
                 session.position.receive(row);
             }
             let queued = router.enqueue_with_hooks(session, delivery, |delivery| session.inbox.push_remote(delivery));

@@ -8,6 +8,7 @@ use storage::{NewEvent, Provenance, StorageError, StoredMessage, WriteConditions
 use tokio::time::Instant;
 
 use super::{
+    gap::{self, GapRisk},
     message::{Outcome, Role, SequencerMessage, Submission},
     outbox::Pending,
     worker::Job,
@@ -65,6 +66,22 @@ impl Turn {
     /// Returns whether an origin is waiting to hear that the message is durable.
     pub(crate) fn is_submitted(&self) -> bool {
         self.reply.is_some()
+    }
+
+    /// Returns whether this node is still entitled to order the account's messages. Call it after assigning a stanza ID.
+    ///
+    /// A turn can outlast the lease, for example while it waits for the database or the process is paused. Its ID may then
+    /// exceed those of a successor's messages, so it must not advance any position. This opens a gap for each of the
+    /// account's sessions instead, which keeps the message behind those that they have missed.
+    pub(crate) fn confirm(&self, router: &Arc<Router>, account: &Account) -> bool {
+        let writer = self.conditions.writer;
+        if router.is_active() && (writer.is_none() || writer == router.storage.log().writer()) {
+            return true;
+        }
+        for session in router.directory.sessions(account.jid.as_str()) {
+            gap::open(router, &session, GapRisk::Likely);
+        }
+        false
     }
 
     /// Queues the message's row. If this node is fenced before the commit, the message is submitted again.
