@@ -7,6 +7,9 @@
 //! 2. The node that drops a result reports it to the session, which marks the entry as failed.
 //! 3. The inbox discards the remaining results and replaces the IQ response with an error, which closes the entry.
 //!
+//! A query that was retransmitted after a resumption can run twice at once. Its results therefore stay blocked after the
+//! error, until the client reuses the `queryid`.
+//!
 //! During a session transfer, the entries stay on the old node until it has forwarded everything. The new node then
 //! applies them to the stanzas that it has deferred.
 
@@ -28,6 +31,8 @@ pub(super) struct ArchiveQueries {
     open: Vec<OpenQuery>,
     /// Whether a result was lost while the entries were still on the session's old node.
     has_unmatched_loss: bool,
+    /// The results of the latest query that ended with an error.
+    abandoned: Option<QueryKey>,
 }
 
 /// A query that awaits its IQ response.
@@ -55,6 +60,7 @@ impl Inbox {
         let response = QueryKey::new(archive, request.id.as_deref());
 
         let mut state = self.state.lock();
+        state.archive_queries.abandoned.take_if(|key| *key == results);
         let open = &mut state.archive_queries.open;
         // A retransmitted query must not clear the failure of the original.
         if open
@@ -117,7 +123,7 @@ impl Inbox {
 impl ArchiveQueries {
     /// Returns whether to queue a stanza, and turns the response to a failed query into an error.
     pub(super) fn screen(&mut self, stanza: &mut Stanza) -> bool {
-        if self.open.is_empty() {
+        if self.open.is_empty() && self.abandoned.is_none() {
             return true;
         }
         if let Some(key) = QueryKey::for_response(stanza) {
@@ -129,12 +135,12 @@ impl ArchiveQueries {
         };
         // The newest query decides, so that an unanswered one cannot block a retry with the same `queryid`.
         let query = self.open.iter().rfind(|query| query.results == key);
-        query.is_none_or(|query| !query.has_failed)
+        query.map_or(self.abandoned != Some(key), |query| !query.has_failed)
     }
 
     fn close(&mut self, key: QueryKey, response: &mut Stanza) {
         if let Some(index) = self.find_failed(key) {
-            self.open.remove(index);
+            self.abandoned = Some(self.open.remove(index).results);
             response.kind = Kind::Iq(IqType::Error);
             response.children.clear();
             response

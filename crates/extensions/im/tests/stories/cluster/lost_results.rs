@@ -23,6 +23,19 @@ async fn congestion_fails_page_but_not_its_retry() {
 }
 
 #[tokio::test]
+async fn second_run_of_failed_query_delivers_no_results() {
+    let (cluster, _remote, mut juliet) = open_query().await;
+    juliet.sends(&query("a")).await;
+    overflow(&cluster, 1).await;
+    end_page(&cluster, 1, "a").await;
+    assert_truncated(&mut juliet);
+
+    cluster.harness(1).inject(&result("a", "late", "")).await;
+    cluster.settle().await;
+    juliet.receives_nothing();
+}
+
+#[tokio::test]
 async fn only_affected_page_fails_after_client_catches_up() {
     let (cluster, _remote, mut juliet) = open_query().await;
     juliet.sends(&query("b")).await;
