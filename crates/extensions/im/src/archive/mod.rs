@@ -221,6 +221,12 @@ async fn query(settings: &ArchiveSettings, request: &Request, account: &Account)
     let mut archive = archive_reader(settings, account.id.into(), &row_to_message);
     archive.max_page_size = max_page_size(settings, session);
     let page = archive.query(&request.cx, &account.jid, &request.payload).await?;
+    // The query no longer waited for peers to route to a session that has moved, so the page could leave a gap. It has not
+    // been acknowledged, and the client resends it to the new node (XEP-0198 §5).
+    if session.has_moved() {
+        request.mark_response_sent();
+        return Ok(None);
+    }
     // Offline delivery has not started for this session, so remember which undelivered messages it has already read.
     if !session.accepts_messages() {
         session.record_archive_reads(page.undelivered);

@@ -409,6 +409,7 @@ impl SessionTransfers {
 
         // A sender that has already found the old session must not see it unavailable or closed. It would not look
         // again, provided that another device accepts the message.
+        session.set_moved();
         self.directory.remove(&session);
         self.cluster_state
             .remote_sessions

@@ -95,8 +95,13 @@ impl Session {
     /// Silently marks a session that has moved to another node as unavailable, so that this node stops reading messages
     /// for it.
     pub(crate) fn retire(&self) {
-        self.has_moved.store(true, Ordering::Release);
+        self.set_moved();
         self.priority.store(UNAVAILABLE, Ordering::Release);
+    }
+
+    /// Records a move without affecting routing, ahead of [`Self::retire`].
+    pub(crate) fn set_moved(&self) {
+        self.has_moved.store(true, Ordering::Release);
     }
 
     /// Returns whether the session has moved to another node. A transfer does not wait for background stanzas, so this
