@@ -208,11 +208,13 @@ impl Replayer {
             tokio::select! {
                 biased;
                 // Cancel the tentative row locks. If the session has moved, its new node would skip those rows.
-                () = session.ended() => return session.account.set_has_offline_messages(true),
+                () = session.ended() => return replay_after_end(router, session),
                 outcome = feature.replay_messages(&cx, session, after) => outcome,
             }
         };
-        if outcome != ReplayOutcome::Complete || session.inbox.is_closed() {
+        if session.inbox.is_closed() {
+            replay_after_end(router, session);
+        } else if outcome != ReplayOutcome::Complete {
             session.account.set_has_offline_messages(true);
         }
         self.is_log_readable
@@ -282,6 +284,18 @@ impl Replayer {
         self.forwarder.unlock_messages(session, log_ids);
         self.trigger_replay(router, &session.account).await;
     }
+}
+
+/// Repeats a replay that its session's end has cut short, because peers skipped the rows that it had locked. Waiting for
+/// the end keeps the new replay from choosing the same session.
+fn replay_after_end(router: &Arc<Router>, session: &Arc<Session>) {
+    session.account.set_has_offline_messages(true);
+    let router = router.clone();
+    let session = session.clone();
+    tokio::spawn(async move {
+        session.ended().await;
+        router.replayer.spawn_replay(&router, session.account.clone());
+    });
 }
 
 /// Releases a session's new messages if the wait that began at `start` lasts too long.
