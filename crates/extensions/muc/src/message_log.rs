@@ -35,7 +35,7 @@ pub(crate) struct LoggedMessage {
     pub(crate) stanza: Stanza,
     /// The sender's real JID.
     pub(crate) sender: Jid,
-    /// Identifies the stanza that the sender submitted. `None` for messages that the room generated.
+    /// Identifies the stanza that the sender submitted. In the log, only imported messages have none.
     pub(crate) request_id: Option<RequestId>,
 }
 
@@ -139,6 +139,14 @@ impl LoggedMessage {
 }
 
 impl RequestId {
+    /// Returns the ID of a message that the room generated. It matches no request, so a resent IQ is still answered.
+    pub(crate) fn generated(sequence: LogId) -> Self {
+        Self {
+            process_id: 0,
+            number: sequence.raw(),
+        }
+    }
+
     fn to_child(self) -> Child {
         let element = Element::new("origin", INTERNAL_NS)
             .attr("process", self.process_id.to_string())

@@ -6,7 +6,7 @@ use protocol::{Child, Condition, Jid, Kind, Stanza, StanzaError, xep::retraction
 
 use super::{admission, slow_mode};
 use crate::{
-    message_log::{LoggedMessage, should_log},
+    message_log::{LoggedMessage, RequestId, should_log},
     notification::{Notification, occupant_id, strip_reserved},
     occupants::Occupant,
     permissions::Permission,
@@ -58,7 +58,7 @@ pub(super) fn publish(request: &mut RoomRequest<'_>, stanza: Stanza) {
         id: request.sequence,
         stanza,
         sender: request.sender.clone(),
-        request_id,
+        request_id: Some(request_id.unwrap_or_else(|| RequestId::generated(request.sequence))),
     };
     if !should_log(&stanza) {
         request.output.ephemeral_message =
