@@ -433,15 +433,18 @@ impl Relay {
     }
 
     /// Handles a peer's announcement that it now owns the room. If `is_retry` is set, switches to the new owner
-    /// without waiting for the previous one to finish.
+    /// without waiting for the previous one to finish, unless that one still holds the claim.
     fn on_claimed(&mut self, node: u64, is_retry: bool) {
+        // A former owner's retry can arrive after its successor's takeover, whose updates must not be dropped.
+        let listed = self.shared.ownership.owner(self.room.as_str());
+        let is_stale = matches!(self.owner, Owner::Peer(owner) if listed == Some(owner));
         let must_wait = match &self.owner {
             Owner::Unknown => false,
             Owner::Local(_) => true,
             Owner::Peer(owner) => *owner != node && !self.is_unused() && self.cx.nodes().contains(owner),
         };
         // Defer the switch until the previous owner has sent its final updates, followed by `NotOwner`.
-        if must_wait && !is_retry {
+        if must_wait && (is_stale || !is_retry) {
             self.next_owner = Some(node);
             return;
         }
