@@ -106,15 +106,15 @@ fn check_self_test(router: &Router, sender: &Session, stanza: &Stanza) -> Result
 /// Subscription stanzas do not, since they are sent from the bare JID. Nor do IQs to another user's bare JID, which the
 /// server handles. The client's own host is never recorded.
 fn record_recipient(flow: &RoutingState<'_>) {
-    let (Some(sender), Some(to)) = (flow.sender_session, &flow.stanza.to) else {
-        return;
-    };
+    let Some(sender) = flow.sender_session else { return };
+    sender.inbox.track_query(&flow.stanza);
+
+    let Some(to) = &flow.stanza.to else { return };
     if to.as_str() == sender.jid.domain() {
         return;
     }
     if matches!(flow.stanza.kind, Kind::Iq(kind) if kind.is_request()) {
         sender.add_queried(to);
-        sender.inbox.track_query(&flow.stanza);
     }
     match flow.stanza.kind {
         Kind::Message(_) | Kind::Presence(PresenceType::Available) => sender.add_recipient(to),

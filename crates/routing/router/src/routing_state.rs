@@ -266,7 +266,7 @@ impl Request {
         self.follow_ups.lock().push(stanza);
     }
 
-    /// Records that a peer has already sent the response, which suppresses the feature's own.
+    /// Records that a peer has sent the response or will do so, which suppresses the feature's own.
     pub fn mark_response_sent(&self) {
         self.is_response_sent.store(true, Ordering::Release);
     }

@@ -48,12 +48,17 @@ pub(crate) struct OpenQuery {
 pub(crate) struct QueryKey(u64);
 
 impl Inbox {
-    /// Starts tracking a request from the client if it is an archive query.
+    /// Starts tracking a stanza from the client if it is an archive query.
     pub(crate) fn track_query(&self, request: &Stanza) {
-        let (Kind::Iq(IqType::Set), Some(archive)) = (request.kind, &request.to) else {
+        if request.kind != Kind::Iq(IqType::Set) {
+            return;
+        }
+        let Some(query) = find_payload(request, "query") else {
             return;
         };
-        let Some(query) = find_payload(request, "query") else {
+        let Some(archive) = &request.to else {
+            // The user's own archive is on this node, which ends the page itself if it cannot queue a result.
+            self.state.lock().archive_queries.abandoned = None;
             return;
         };
         let results = QueryKey::new(archive, query.attr("queryid").as_deref());
