@@ -19,8 +19,9 @@
 //! directly. If a replay was in progress or becomes due, the new node runs it after the transfer, before delivering
 //! newer messages.
 //!
-//! The old node waits for each flush notice until it arrives or its node is gone. The client receives `<resumed/>` only
-//! once the transfer is complete, so that any failure can still be reported as `<failed/>`.
+//! The old node waits for its own threads that have looked up the session, and for each flush notice until it arrives or
+//! its node is gone. The client receives `<resumed/>` only once the transfer is complete, so that any failure can still be
+//! reported as `<failed/>`.
 //!
 //! **Rows.** A forwarded message log row also stays in flight on the old node. When the new node reports its release,
 //! the old node relays that to the row's origin.
