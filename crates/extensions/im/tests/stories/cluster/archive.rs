@@ -1,9 +1,9 @@
 //! Archives and carbons when the parties are connected to different nodes.
 
-use protocol::ns;
+use protocol::{IqType, Kind, ns};
 use testkit::{test_cluster::ClusterHarness, test_router::Client};
 
-use crate::cluster::offline::{romeo_and_juliet, with_remote_sequencer};
+use crate::cluster::offline::{numbered, romeo_and_juliet, with_remote_sequencer};
 
 const QUERY: &str = "<iq type='set' id='q'><query xmlns='urn:xmpp:mam:2'/></iq>";
 const ENABLE: &str = "<iq type='set' id='c'><enable xmlns='urn:xmpp:carbons:2'/></iq>";
@@ -163,4 +163,55 @@ async fn node_loss_does_not_redeliver_to_client_with_carbon() {
     other.sends("<presence/>").await;
     cluster.settle().await;
     assert_eq!(received(&mut other), "");
+}
+
+#[tokio::test]
+async fn query_that_waits_while_its_session_moves_is_left_to_the_retransmission() {
+    let cluster = ClusterHarness::open(3).await;
+    let _desk = cluster.harness(3).online("juliet@localhost/desk").await;
+    cluster.settle().await;
+
+    // The sequencer does not know the phone, so a page could not promise that later messages arrive live.
+    cluster.delay_directory(3);
+    let mut old_phone = cluster.harness(1).online("juliet@localhost/phone").await;
+    let moving = cluster.harness(1).client_for_session(old_phone.session.clone());
+    let ((), mut phone) = tokio::join!(old_phone.sends(QUERY), cluster.resume(&moving, 1, 2));
+    cluster.catch_up_directory(3);
+    cluster.settle().await;
+    assert_eq!(responses(&mut phone), []);
+
+    phone.sends(QUERY).await;
+    cluster.settle().await;
+    assert_eq!(responses(&mut phone), [IqType::Result]);
+}
+
+#[tokio::test]
+async fn failed_query_does_not_block_results_of_retry_without_recipient() {
+    let (cluster, mut romeo, mut juliet) = romeo_and_juliet(2).await;
+    romeo.sends(&numbered(1)).await;
+    cluster.settle().await;
+
+    cluster.delay_requests(2, true);
+    let rejoin = async {
+        cluster.expel(1).await;
+        cluster.join(1).await;
+        cluster.deliver_frames().await;
+        cluster.delay_requests(2, false);
+    };
+    let query = QUERY.replace("id=", "to='juliet@localhost' id=");
+    tokio::join!(juliet.sends(&query), rejoin);
+    cluster.settle().await;
+    assert_eq!(responses(&mut juliet), [IqType::Error]);
+
+    assert_eq!(archived(&mut juliet).await, 1);
+}
+
+/// Drains the client's stanzas, and returns the types of the responses to [`QUERY`].
+fn responses(client: &mut Client) -> Vec<IqType> {
+    let all = std::iter::from_fn(|| client.next_stanza());
+    all.filter_map(|stanza| match stanza.kind {
+        Kind::Iq(kind) if stanza.id.as_deref() == Some("q") => Some(kind),
+        _ => None,
+    })
+    .collect()
 }

@@ -20,6 +20,7 @@ mod rejoin;
 mod remote_servers;
 mod resync;
 mod row_locks;
+mod second_device;
 mod sequencer;
 mod server_requests;
 mod services;

@@ -69,3 +69,41 @@ async fn juliet_with_unacked_message(cluster: &ClusterHarness, node: u64) -> Cli
     assert_eq!(ids(&mut juliet), ["1"]);
     juliet
 }
+
+#[tokio::test]
+async fn replay_that_starts_during_teardown_does_not_withhold_rows() {
+    let cluster = ClusterHarness::open(3).await;
+    pin_sequencer(&cluster, 3).await;
+    let holder = juliet_with_unacked_message(&cluster, 3).await;
+    let phone = cluster.harness(1).online("juliet@localhost/phone").await;
+    let mut laptop = cluster.harness(2).client("juliet@localhost/laptop").await;
+    cluster.settle().await;
+
+    // The teardown waits for a quota recount, and then stores nothing.
+    for harness in cluster.harnesses() {
+        let mut settings = im::Settings::clone(&harness.settings.load());
+        settings.offline.max_messages = 0;
+        harness.settings.store(settings.into());
+    }
+    let xml = "<message type='chat' from='romeo@localhost/orchard' to='juliet@localhost'><body>hi</body></message>";
+    let unstored = router::Delivery::new(protocol::Stanza::parse(xml.as_bytes()).expect("the stanza is well-formed"));
+    let mut end = Box::pin(cluster.harness(1).router.end(&phone.session, [unstored].into()));
+    tokio::select! {
+        biased;
+        () = &mut end => panic!("the teardown should wait for the recount"),
+        () = std::future::ready(()) => {}
+    }
+    assert!(phone.session.inbox.is_closed() && phone.session.accepts_messages());
+
+    cluster.stall_next_request(1);
+    holder.drop_connection().await;
+    let clients = async {
+        until(|| phone.session.account.in_flight_usage().rows > 0).await;
+        laptop.sends("<presence/>").await;
+        assert_eq!(ids(&mut laptop), [""; 0], "node 1 has locked the row");
+        end.await;
+    };
+    tokio::join!(cluster.settle(), clients);
+    cluster.settle().await;
+    assert_eq!(ids(&mut laptop), ["1"]);
+}
