@@ -6,6 +6,7 @@ mod bursts;
 mod counts;
 mod durable;
 mod floods;
+mod former_owner;
 mod loss;
 mod members;
 mod moves;
