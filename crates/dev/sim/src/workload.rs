@@ -111,7 +111,23 @@ impl<D: Deployment, C: Connector> Workload<'_, D, C> {
                     .send(&xml::subscription("subscribe", &contact.jid()));
             }
         }
+        // The checkpoint fetches rosters without updating the devices' views. The server would rightly skip any push that
+        // such a result has overtaken.
+        retry(async || self.ensure_subscribed()).await?;
         self.checkpoint().await
+    }
+
+    /// Fails until every contact's devices have been pushed their mutual subscriptions.
+    fn ensure_subscribed(&self) -> Result<()> {
+        for device in User::CONTACTS.into_iter().flat_map(User::devices) {
+            let roster = self.clients[&device].app().cache.view(Subject::Roster(device.user));
+            let mutual = roster.values().filter(|item| *item == "both").count();
+            ensure!(
+                mutual == User::CONTACTS.len() - 1,
+                "{device:?} has the roster {roster:?}"
+            );
+        }
+        Ok(())
     }
 
     async fn create_account(&mut self, user: User) -> Result<()> {
