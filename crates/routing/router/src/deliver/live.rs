@@ -225,7 +225,9 @@ impl MessageDelivery {
             let delivery = self
                 .admission
                 .mark_stranger(session, self.tracer.with_trace(session, id.delivery(stanza), trace));
-            if let Some(row) = id.row().filter(|_| id.is_in_order) {
+            if id.is_in_order
+                && let Some(row) = id.row()
+            {
                 session.position.receive(row);
             }
             let queued = router.enqueue_with_hooks(session, delivery, |delivery| session.inbox.push_remote(delivery));
