@@ -1,6 +1,9 @@
 //! A replay that is abandoned while its lock query is delayed does not withhold rows from sessions on other nodes.
 
+use std::{future::poll_fn, pin::Pin, task::Poll};
+
 use testkit::{test_cluster::ClusterHarness, test_router::Client, wait::until};
+use tokio::task::coop;
 
 use crate::cluster::offline::{ids, numbered, pin_sequencer, romeo};
 
@@ -79,7 +82,7 @@ async fn replay_that_starts_during_teardown_does_not_withhold_rows() {
     let mut laptop = cluster.harness(2).client("juliet@localhost/laptop").await;
     cluster.settle().await;
 
-    // The teardown waits for a quota recount, and then stores nothing.
+    // The teardown is suspended at the lock of a quota recount, and later stores nothing.
     for harness in cluster.harnesses() {
         let mut settings = im::Settings::clone(&harness.settings.load());
         settings.offline.max_messages = 0;
@@ -88,11 +91,7 @@ async fn replay_that_starts_during_teardown_does_not_withhold_rows() {
     let xml = "<message type='chat' from='romeo@localhost/orchard' to='juliet@localhost'><body>hi</body></message>";
     let unstored = router::Delivery::new(protocol::Stanza::parse(xml.as_bytes()).expect("the stanza is well-formed"));
     let mut end = Box::pin(cluster.harness(1).router.end(&phone.session, [unstored].into()));
-    tokio::select! {
-        biased;
-        () = &mut end => panic!("the teardown should wait for the recount"),
-        () = std::future::ready(()) => {}
-    }
+    assert!(poll_without_budget(end.as_mut()).await.is_pending());
     assert!(phone.session.inbox.is_closed() && phone.session.accepts_messages());
 
     cluster.stall_next_request(1);
@@ -106,4 +105,13 @@ async fn replay_that_starts_during_teardown_does_not_withhold_rows() {
     tokio::join!(cluster.settle(), clients);
     cluster.settle().await;
     assert_eq!(ids(&mut laptop), ["1"]);
+}
+
+/// Polls `future` once with no cooperative scheduling budget left, so that it stops at its first Tokio lock or channel.
+/// An ordinary poll need not stop at a query, because SQLite's thread can answer before the result is first polled.
+async fn poll_without_budget<F: Future>(mut future: Pin<&mut F>) -> Poll<F::Output> {
+    while coop::has_budget_remaining() {
+        coop::consume_budget().await;
+    }
+    poll_fn(|context| Poll::Ready(future.as_mut().poll(context))).await
 }
