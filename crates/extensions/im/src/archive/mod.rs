@@ -109,13 +109,7 @@ impl Feature for Archives {
         match (request.payload.name.as_str(), request.is_set()) {
             ("prefs", true) => preferences::set(request, account).await,
             ("prefs", false) => preferences::get(request, account, settings.default).await,
-            ("metadata", false) => match archive_reader(&settings, account.id.into(), &|_| None)
-                .ends(&request.cx, Some(request.from()))
-                .await
-            {
-                Ok(ends) => Ok(Some(Archive::metadata(&request.cx, ends))),
-                Err(error) => Err(request.cx.unavailable("reading an archive", &error)),
-            },
+            ("metadata", false) => metadata(&settings, request, account).await,
             ("query", true) => query(&settings, request, account).await,
             ("query", false) => Ok(Some(mam::query_form(settings.has_full_text))),
             _ => Err(Condition::BadRequest.into()),
@@ -221,11 +215,8 @@ async fn query(settings: &ArchiveSettings, request: &Request, account: &Account)
     let mut archive = archive_reader(settings, account.id.into(), &row_to_message);
     archive.max_page_size = max_page_size(settings, session);
     let page = archive.query(&request.cx, &account.jid, &request.payload).await?;
-    // The query no longer waited for peers to route to a session that has moved, so the page could leave a gap. It has not
-    // been acknowledged, and the client resends it to the new node (XEP-0198 §5).
     if session.has_moved() {
-        request.mark_response_sent();
-        return Ok(None);
+        return Ok(leave_to_retransmission(request));
     }
     // Offline delivery has not started for this session, so remember which undelivered messages it has already read.
     if !session.accepts_messages() {
@@ -239,6 +230,31 @@ async fn query(settings: &ArchiveSettings, request: &Request, account: &Account)
         }
     }
     Ok(Some(page.fin))
+}
+
+/// Returns the IDs and timestamps of the archive's first and last messages (XEP-0313 §5).
+async fn metadata(settings: &ArchiveSettings, request: &Request, account: &Account) -> IqResult {
+    let ends = archive_reader(settings, account.id.into(), &|_| None)
+        .ends(&request.cx, Some(request.from()))
+        .await
+        .map_err(|error| request.cx.unavailable("reading an archive", &error))?;
+    if request
+        .sender_session
+        .as_ref()
+        .is_some_and(|session| session.has_moved())
+    {
+        return Ok(leave_to_retransmission(request));
+    }
+    Ok(Some(Archive::metadata(&request.cx, ends)))
+}
+
+/// Suppresses the response to a read whose session has moved to another node.
+///
+/// The read no longer waited for peers to route to that session, so its result could leave a gap. The request has not
+/// been acknowledged, and the client resends it to the new node (XEP-0198 §5).
+fn leave_to_retransmission(request: &Request) -> Option<Element> {
+    request.mark_response_sent();
+    None
 }
 
 /// Returns the error for a client that sends queries faster than it reads the results.

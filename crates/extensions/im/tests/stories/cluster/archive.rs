@@ -167,20 +167,29 @@ async fn node_loss_does_not_redeliver_to_client_with_carbon() {
 
 #[tokio::test]
 async fn query_that_waits_while_its_session_moves_is_left_to_the_retransmission() {
+    move_session_during(QUERY).await;
+}
+
+#[tokio::test]
+async fn metadata_query_that_waits_while_its_session_moves_is_left_to_the_retransmission() {
+    move_session_during("<iq type='get' id='q'><metadata xmlns='urn:xmpp:mam:2'/></iq>").await;
+}
+
+async fn move_session_during(request: &str) {
     let cluster = ClusterHarness::open(3).await;
     let _desk = cluster.harness(3).online("juliet@localhost/desk").await;
     cluster.settle().await;
 
-    // The sequencer does not know the phone, so a page could not promise that later messages arrive live.
+    // The sequencer does not know the phone, so a response could not promise that later messages arrive live.
     cluster.delay_directory(3);
     let mut old_phone = cluster.harness(1).online("juliet@localhost/phone").await;
     let moving = cluster.harness(1).client_for_session(old_phone.session.clone());
-    let ((), mut phone) = tokio::join!(old_phone.sends(QUERY), cluster.resume(&moving, 1, 2));
+    let ((), mut phone) = tokio::join!(old_phone.sends(request), cluster.resume(&moving, 1, 2));
     cluster.catch_up_directory(3);
     cluster.settle().await;
     assert_eq!(responses(&mut phone), []);
 
-    phone.sends(QUERY).await;
+    phone.sends(request).await;
     cluster.settle().await;
     assert_eq!(responses(&mut phone), [IqType::Result]);
 }
