@@ -139,6 +139,13 @@ impl ClusterHarness {
         }
         services
     }
+
+    /// Freezes `node`'s view of room ownership, as if its Raft log lagged. Its own claims still go to the leader.
+    pub fn freeze_room_owners(&self, node: u64) {
+        let mut table = self.rooms.0.lock();
+        let view = table.claims.clone();
+        table.frozen_views.insert(node, view);
+    }
 }
 
 /// The state needed to start a MUC service on each additional node when `across_nodes!` reruns a single-node test on a
@@ -243,6 +250,8 @@ struct Table {
     /// Maps each room to its owner node and claim number.
     claims: HashMap<String, (u64, u64)>,
     last_claim: u64,
+    /// The outdated copies of `claims` that lagging nodes read.
+    frozen_views: HashMap<u64, HashMap<String, (u64, u64)>>,
     /// Nodes that were declared dead.
     dead_nodes: HashSet<u64>,
     /// Whether standalone nodes ignore this table, as they do outside of tests.
@@ -288,7 +297,10 @@ impl TestOwnership {
 #[async_trait]
 impl Ownership for TestOwnership {
     fn owner(&self, room: &str) -> Option<u64> {
-        self.table().0.lock().claims.get(room).map(|(node, _)| *node)
+        let node = self.router.upgrade().map(|router| router.context().node());
+        let table = self.table().0.lock();
+        let frozen_view = node.and_then(|node| table.frozen_views.get(&node));
+        frozen_view.unwrap_or(&table.claims).get(room).map(|(owner, _)| *owner)
     }
 
     async fn claim(&self, room: &str) -> RoomClaimOutcome {
@@ -331,6 +343,10 @@ impl RoomClaim for TestClaim {
     fn is_valid(&self) -> bool {
         let is_active = self.router.upgrade().is_some_and(|router| router.is_active());
         is_active && self.table.0.lock().claims.get(&self.room) == Some(&self.claim)
+    }
+
+    fn token(&self) -> u64 {
+        self.claim.1
     }
 
     async fn lost(&self) {

@@ -30,6 +30,9 @@ pub trait RoomClaim: Send + Sync + 'static {
     /// Returns whether this node may currently act for the room. The result can change at any time.
     fn is_valid(&self) -> bool;
 
+    /// Returns the fencing token, which is higher than that of any earlier claim on the room.
+    fn token(&self) -> u64;
+
     /// Waits until the claim becomes invalid, for example because this node was fenced off from the cluster. After a
     /// brief interruption, the claim becomes valid again once the node is active.
     async fn lost(&self);
@@ -76,6 +79,10 @@ impl Ownership for ClusterOwnership {
 impl RoomClaim for cluster::Claim {
     fn is_valid(&self) -> bool {
         Self::is_valid(self)
+    }
+
+    fn token(&self) -> u64 {
+        Self::token(self)
     }
 
     async fn lost(&self) {

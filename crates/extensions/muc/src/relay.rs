@@ -62,6 +62,8 @@ pub(crate) struct Relay {
     room: Jid,
     events: EventReceiver<RelayEvent>,
     owner: Owner,
+    /// The claim in the last announcement or update that the relay accepted from a peer.
+    accepted_claim: Option<PeerClaim>,
     /// This node's ID when the relay last checked it. If the ID changes, the record must be sent again.
     reported_node: u64,
     record: Record,
@@ -70,8 +72,8 @@ pub(crate) struct Relay {
     ended_sessions: EndedSessions,
     /// Requests that the owner has not acked yet, oldest first.
     unacked: VecDeque<UnackedRequest>,
-    /// Node that has claimed the room while updates from the previous owner may still be in flight.
-    next_owner: Option<u64>,
+    /// Claim that was announced while updates from the previous owner may still be in flight.
+    next_claim: Option<PeerClaim>,
     /// Time of the next owner lookup, with a guard that counts the lookup as outstanding work.
     next_lookup: Option<(Instant, WorkGuard)>,
     backpressure: Backpressure,
@@ -94,6 +96,14 @@ enum Owner {
     Unknown,
     Local(RoomHandle),
     Peer(u64),
+}
+
+/// A peer's claim on the room.
+#[derive(Clone, Copy)]
+struct PeerClaim {
+    node: u64,
+    /// See [`RoomClaim::token`](crate::RoomClaim::token).
+    token: u64,
 }
 
 /// A request, with the resources that it holds until the owner acks it.
@@ -120,11 +130,12 @@ impl Relay {
             room,
             events,
             owner: Owner::Unknown,
+            accepted_claim: None,
             record: Record::default(),
             detached_sessions: BTreeSet::new(),
             ended_sessions,
             unacked: VecDeque::new(),
-            next_owner: None,
+            next_claim: None,
             next_lookup: None,
             backpressure: Backpressure::new(Instant::now()),
             slow_readers: SlowReaders::default(),
@@ -355,11 +366,16 @@ impl Relay {
     /// Handles a packet from the peer `node`, or from the local room task if `node` is `None`.
     async fn receive(&mut self, node: Option<u64>, payload: Payload) {
         match (payload, node) {
-            (Payload::Update(update), _) if self.is_owner(node) => self.deliver(update).await,
+            (Payload::Update(update), _) if self.is_owner(node) => {
+                let token = update.token;
+                self.accepted_claim = node.map(|node| PeerClaim { node, token });
+                self.deliver(update).await;
+            }
             (Payload::Update(update), node) if matches!(self.owner, Owner::Unknown) => {
                 // Either a session has moved here from a peer, or a local room task has just exited.
                 if let Some(node) = node {
-                    self.owner = Owner::Peer(node);
+                    let token = update.token;
+                    self.follow(PeerClaim { node, token });
                 }
                 self.deliver(update).await;
                 if node.is_some() && self.next_lookup.take().is_some() {
@@ -371,7 +387,7 @@ impl Relay {
             (Payload::NotOwner, _) if self.is_owner(node) => self.on_owner_released(),
             // Stale: the relay has already switched to another owner, possibly this node.
             (Payload::NotOwner, _) => {}
-            (Payload::Claimed { is_retry }, Some(node)) => self.on_claimed(node, is_retry),
+            (Payload::Claimed { token, is_retry }, Some(node)) => self.on_claimed(PeerClaim { node, token }, is_retry),
             (Payload::Moved(moved), _) => self.begin_arrival(moved).await,
             (Payload::MovedAway(mut moved), _) => {
                 self.forwarded_routes.forget(&moved.session);
@@ -424,7 +440,7 @@ impl Relay {
             return;
         }
         self.owner = Owner::Unknown;
-        match self.next_owner.take() {
+        match self.next_claim.take() {
             Some(next) => self.on_claimed(next, true),
             None if self.is_unused() => {}
             // Give the release time to propagate to the other nodes.
@@ -434,23 +450,37 @@ impl Relay {
 
     /// Handles a peer's announcement that it now owns the room. If `is_retry` is set, switches to the new owner
     /// without waiting for the previous one to finish, unless that one still holds the claim.
-    fn on_claimed(&mut self, node: u64, is_retry: bool) {
+    fn on_claimed(&mut self, claim: PeerClaim, is_retry: bool) {
         // A former owner's retry can arrive after its successor's takeover, whose updates must not be dropped.
+        let is_superseded = self
+            .accepted_claim
+            .is_some_and(|accepted| self.is_owner(Some(accepted.node)) && accepted.token > claim.token);
+        if is_superseded {
+            return;
+        }
+
+        // A relay that has looked up its owner does not know that owner's token until the first update.
         let listed = self.shared.ownership.owner(self.room.as_str());
         let is_stale = matches!(self.owner, Owner::Peer(owner) if listed == Some(owner));
         let must_wait = match &self.owner {
             Owner::Unknown => false,
             Owner::Local(_) => true,
-            Owner::Peer(owner) => *owner != node && !self.is_unused() && self.cx.nodes().contains(owner),
+            Owner::Peer(owner) => *owner != claim.node && !self.is_unused() && self.cx.nodes().contains(owner),
         };
         // Defer the switch until the previous owner has sent its final updates, followed by `NotOwner`.
         if must_wait && (is_stale || !is_retry) {
-            self.next_owner = Some(node);
+            self.next_claim = Some(claim);
             return;
         }
         self.next_lookup = None;
-        self.owner = Owner::Peer(node);
+        self.follow(claim);
         self.report_to_owner(true);
+    }
+
+    /// Makes the holder of `claim` the current owner.
+    fn follow(&mut self, claim: PeerClaim) {
+        self.owner = Owner::Peer(claim.node);
+        self.accepted_claim = Some(claim);
     }
 
     fn on_nodes_changed(&mut self) {
@@ -469,8 +499,8 @@ impl Relay {
         }
 
         self.owner = Owner::Unknown;
-        if let Some(next) = self.next_owner.take()
-            && self.cx.nodes().contains(&next)
+        if let Some(next) = self.next_claim.take()
+            && self.cx.nodes().contains(&next.node)
         {
             return self.on_claimed(next, true);
         }

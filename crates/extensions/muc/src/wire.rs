@@ -59,6 +59,8 @@ pub(crate) enum Payload {
     Request(Request),
     Report(Report),
     Claimed {
+        /// The fencing token of the sender's claim.
+        token: u64,
         /// Set on a retry, in which case the receiver must stop waiting for the previous owner.
         is_retry: bool,
     },
@@ -136,6 +138,8 @@ pub(crate) struct Report {
 /// Record changes and stanzas that the owner node sends to a relay.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Update {
+    /// The fencing token of the sender's claim.
+    pub(crate) token: u64,
     /// Whether the relay must clear its record first.
     pub(crate) resets_record: bool,
     /// Changes to the relay's record, applied before the deliveries.
@@ -338,6 +342,7 @@ mod tests {
             number: 1,
         };
         let update = Update {
+            token: 13,
             resets_record: true,
             delta: RecordDelta {
                 room: Some(3),
@@ -375,7 +380,10 @@ mod tests {
         };
         for payload in [
             Payload::Update(update),
-            Payload::Claimed { is_retry: true },
+            Payload::Claimed {
+                token: 13,
+                is_retry: true,
+            },
             Payload::NotOwner,
             Payload::Moved(moved.clone()),
             Payload::MovedAway(moved.clone()),

@@ -185,6 +185,7 @@ impl Room {
             self.missed_deliveries.add_unsent(node, deliveries.cloned());
         }
         for update in &mut updates {
+            update.token = self.claim.token();
             update.delta.room = self.room_id.map(RoomId::get);
         }
         self.stamp_positions(&mut updates);

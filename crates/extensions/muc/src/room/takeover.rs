@@ -48,8 +48,9 @@ impl Room {
     /// Requests a report from every peer. This node's own record arrives without a request.
     pub(super) fn begin_takeover(&mut self) {
         let peers = self.cx.nodes();
+        let token = self.claim.token();
         for node in &peers {
-            self.send(*node, Payload::Claimed { is_retry: false });
+            self.send(*node, Payload::Claimed { token, is_retry: false });
         }
         self.takeover = Some(Takeover {
             pending_nodes: peers.into_iter().chain([self.cx.node()]).collect(),
@@ -64,8 +65,9 @@ impl Room {
         self.lagging_nodes.retain(|node| nodes.contains(node));
         let pending = self.takeover.as_ref().map(|takeover| takeover.pending_nodes.clone());
         let overdue_nodes = pending.into_iter().flatten().chain(self.lagging_nodes.iter().copied());
+        let token = self.claim.token();
         for node in overdue_nodes.filter(|node| nodes.contains(node)).collect::<Vec<_>>() {
-            self.send(node, Payload::Claimed { is_retry: true });
+            self.send(node, Payload::Claimed { token, is_retry: true });
         }
         self.finish_takeover().await;
     }

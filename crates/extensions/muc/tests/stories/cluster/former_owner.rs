@@ -64,6 +64,22 @@ async fn occupant_of_expelled_owner_receives_missed_moderation_notice() {
 
 #[tokio::test]
 async fn delayed_claim_retry_from_former_owner_loses_no_message() {
+    delay_claim_retry(RaftLog::Current).await;
+}
+
+#[tokio::test]
+async fn delayed_claim_retry_loses_no_message_while_raft_log_lags() {
+    delay_claim_retry(RaftLog::Lagging).await;
+}
+
+/// Whether the receiver of the stale claim has applied the successor's claim.
+#[derive(PartialEq)]
+enum RaftLog {
+    Current,
+    Lagging,
+}
+
+async fn delay_claim_retry(raft_log: RaftLog) {
     let Coven {
         cluster,
         rooms,
@@ -85,6 +101,9 @@ async fn delayed_claim_retry_from_former_owner_loses_no_message() {
     rooms[0].stop(&cluster.harness(1).router.context());
     cluster.settle().await;
     cluster.set_window(None);
+    if raft_log == RaftLog::Lagging {
+        cluster.freeze_room_owners(3);
+    }
 
     // Node 2 takes over and catches node 3 up.
     bob.sends(&message("two")).await;
