@@ -3,7 +3,7 @@
 use std::{fs, time::Instant};
 
 use anyhow::{Context as _, Result, bail, ensure};
-use fantoccini::{Locator, key::Key};
+use fantoccini::{Locator, error::CmdError, key::Key};
 use serde_json::json;
 
 use crate::{
@@ -143,22 +143,28 @@ impl Chromium {
 
     /// Navigates back to the room and contact lists, which an open chat covers on a phone.
     async fn show_lists(&self) -> Result<()> {
-        for back in self.page.find_all(Locator::Css("converse-controlbox-navback")).await? {
-            if back.is_displayed().await? {
-                back.click().await?;
+        across_renders(|| async {
+            for back in self.page.find_all(Locator::Css("converse-controlbox-navback")).await? {
+                if back.is_displayed().await? {
+                    back.click().await?;
+                }
             }
-        }
-        Ok(())
+            Ok(())
+        })
+        .await
     }
 
     /// Uploads an image called `name` in the open chat with a user or room.
     async fn send_image(&self, jid: &str, name: &str) -> Result<()> {
         let file = self.directory.path().join(name);
         fs::write(&file, self.page.screenshot().await?)?;
-        let field = format!("{} input[type=file]", chat_selector(jid));
-        self.until_selector(&field).await?;
-        let field = self.page.find(Locator::Css(&field)).await?;
-        Ok(field.send_keys(&file.display().to_string()).await?)
+        let selector = format!("{} input[type=file]", chat_selector(jid));
+        self.until_selector(&selector).await?;
+        across_renders(|| async {
+            let field = self.page.find(Locator::Css(&selector)).await?;
+            field.send_keys(&file.display().to_string()).await
+        })
+        .await
     }
 
     /// Waits until the image called `name` appears in a message and has loaded.
@@ -186,4 +192,22 @@ impl Chromium {
         }
         Ok(())
     }
+}
+
+/// Runs `action`, which looks up an element and uses it, and starts over if the element is replaced in between.
+///
+/// Converse.js recreates parts of a chat, such as its file input, whenever it renders them again.
+async fn across_renders<F>(action: impl Fn() -> F) -> Result<()>
+where
+    F: Future<Output = Result<(), CmdError>>,
+{
+    let start_time = Instant::now();
+    while let Err(error) = action().await {
+        let was_replaced = error.is_stale_element_reference() || error.is_no_such_element();
+        if !was_replaced || start_time.elapsed() > TIMEOUT {
+            return Err(error.into());
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+    Ok(())
 }
