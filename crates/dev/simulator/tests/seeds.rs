@@ -103,6 +103,7 @@ mod regressions {
         offline_message_overtakes_former_sequencer: "90024",
         origin_overtakes_its_own_rows: "90082",
         message_overtakes_after_logout: "90104",
+        rejoin_while_log_writer_backs_off: "110128 120587",
     }
 }
 

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use tokio::sync::watch;
-use tokio::time::{sleep, timeout};
+use tokio::time::{self, sleep, timeout};
 
 use super::log_lock::LogLock;
 use crate::StorageError;
@@ -22,6 +22,9 @@ const STATEMENT_TIMEOUT: Duration = Duration::from_secs(30);
 const SLOW_AFTER: Duration = Duration::from_secs(1);
 /// Grace period after an outage, during which earlier statements may still complete before being canceled.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// Reports when the database last became reachable again after an outage or a failover, if ever.
+pub(crate) type Recoveries = watch::Receiver<Option<time::Instant>>;
 
 /// Tracks database failures and outages. Connections that have been idle since the last failure are pinged before use.
 ///
@@ -41,8 +44,8 @@ pub(super) struct ConnectionHealth {
     last_response: AtomicU64,
     /// Set by a timeout during which no other statement got a response, and cleared by the next response.
     is_unreachable: AtomicBool,
-    /// Number of outages that have ended.
-    recoveries: watch::Sender<u64>,
+    /// When the latest outage ended.
+    recovered_at: watch::Sender<Option<time::Instant>>,
     pub(super) log_lock: LogLock,
 }
 
@@ -55,7 +58,7 @@ impl Default for ConnectionHealth {
             last_timeout: AtomicU64::new(0),
             last_response: AtomicU64::new(0),
             is_unreachable: AtomicBool::new(false),
-            recoveries: watch::Sender::new(0),
+            recovered_at: watch::Sender::new(None),
             log_lock: LogLock::default(),
         }
     }
@@ -93,7 +96,12 @@ impl ConnectionHealth {
     pub(super) fn record_recovery(&self) {
         self.last_failure
             .store(self.millis_since_start(Instant::now()) + 1, Ordering::Release);
-        self.recoveries.send_modify(|recoveries| *recoveries += 1);
+        self.recovered_at.send_replace(Some(time::Instant::now()));
+    }
+
+    /// Subscribes to the time at which the latest outage ended.
+    pub(super) fn recoveries(&self) -> Recoveries {
+        self.recovered_at.subscribe()
     }
 
     /// Returns `true` if a connection that has been idle for `idle` should be pinged before use.
@@ -122,12 +130,12 @@ impl ConnectionHealth {
     ) -> impl Future<Output = Result<T, StorageError>> + Send + 'a {
         let mut work: Pin<Box<dyn Future<Output = _> + Send + 'a>> = Box::pin(work);
         async move {
-            let initial_recoveries = *self.recoveries.borrow();
+            let previous_recovery = *self.recovered_at.borrow();
             let result = match timeout(SLOW_AFTER, &mut work).await {
                 Ok(result) => result,
                 Err(_) => tokio::select! {
                     result = &mut work => result,
-                    () = self.wait_for_catch_up_timeout(initial_recoveries) => Err(no_response_error()),
+                    () = self.wait_for_catch_up_timeout(previous_recovery) => Err(no_response_error()),
                     () = sleep(STATEMENT_TIMEOUT - SLOW_AFTER) => {
                         return Err(StorageError::timed_out("no response within 30 seconds"));
                     }
@@ -140,14 +148,9 @@ impl ConnectionHealth {
         }
     }
 
-    /// Waits until an outage ends, which moves the recovery count past `initial_recoveries`, and then for [`CATCH_UP_TIMEOUT`].
-    async fn wait_for_catch_up_timeout(&self, initial_recoveries: u64) {
-        let mut recoveries = self.recoveries.subscribe();
-        if recoveries
-            .wait_for(|recoveries| *recoveries != initial_recoveries)
-            .await
-            .is_err()
-        {
+    /// Waits for the first recovery after `previous_recovery`, and then for [`CATCH_UP_TIMEOUT`].
+    async fn wait_for_catch_up_timeout(&self, previous_recovery: Option<time::Instant>) {
+        if self.recoveries().wait_for(|at| *at != previous_recovery).await.is_err() {
             pending::<()>().await;
         }
         sleep(CATCH_UP_TIMEOUT).await;
@@ -192,19 +195,23 @@ mod tests {
             started: Instant::now() - Duration::from_secs(100),
             ..ConnectionHealth::default()
         };
-        let recoveries = || *health.recoveries.borrow();
+        let mut recoveries = health.recoveries();
         let since = Instant::now() - Duration::from_secs(3);
         health.record_response();
         health.record_timeout(since);
         health.record_response();
-        assert_eq!(recoveries(), 0, "no outage while other statements get responses");
+        assert!(
+            recoveries.borrow().is_none(),
+            "no outage while other statements get responses"
+        );
         health
             .last_response
             .store(health.millis_since_start(since), Ordering::Release);
         health.record_timeout(since);
         health.record_response();
+        assert!(recoveries.borrow_and_update().is_some());
         health.record_response();
-        assert_eq!(recoveries(), 1);
+        assert!(!recoveries.borrow().has_changed(), "an outage ends only once");
     }
 
     #[tokio::test(start_paused = true)]
@@ -213,7 +220,7 @@ mod tests {
         let stalled = || health.with_timeout(pending::<Result<(), _>>());
         let recovery = async {
             sleep(Duration::from_secs(15)).await;
-            health.recoveries.send_modify(|recoveries| *recoveries += 1);
+            health.record_recovery();
         };
         let (lost, late, ()) = tokio::join!(
             stalled(),

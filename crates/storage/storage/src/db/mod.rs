@@ -33,6 +33,7 @@ use std::time::{Duration, Instant};
 use tokio::sync::Notify;
 
 pub(crate) use connection::Connection;
+pub(crate) use connection_health::Recoveries;
 pub(crate) use long_transaction::{AccessMode, LongTransaction};
 pub(crate) use many_rows::{InsertRows, ROWS_PER_STATEMENT, insert_missing, insert_rows, padded_params, repeat_rows};
 pub(crate) use pool::{CLIENT_QUOTA, Pool, PoolCounts};
@@ -220,6 +221,11 @@ impl Db {
     /// Returns whether the database server has been unresponsive for several seconds.
     pub(crate) fn is_unavailable(&self) -> bool {
         self.health.is_unavailable()
+    }
+
+    /// Subscribes to the time at which the latest outage ended.
+    pub(crate) fn recoveries(&self) -> Recoveries {
+        self.health.recoveries()
     }
 
     /// Waits until the database is unavailable, and for at least one polling interval.

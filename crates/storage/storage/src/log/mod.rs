@@ -111,7 +111,11 @@ impl Drop for QueueGuard {
 
 /// Starts the writer task.
 pub(crate) fn start(db: Db, ids: Arc<LogClock>, clock: Arc<ServerClock>, options: &Options) -> Log {
-    let queue = Arc::new(Queue::new(options.log_queue_rows, options.log_queue_bytes));
+    let queue = Arc::new(Queue::new(
+        options.log_queue_rows,
+        options.log_queue_bytes,
+        db.recoveries(),
+    ));
     tokio::spawn(writer::run(db.for_log(), Arc::clone(&queue)));
     Log {
         events: Events::new(db.clone(), Arc::clone(&ids)),
@@ -269,6 +273,9 @@ impl Log {
     }
 
     /// Returns whether the last write attempt failed, or the current one has taken over two seconds.
+    ///
+    /// Only attempts and time since the database last became reachable count. Callers give up ordering when the log is
+    /// stalled, which an outage that is already over must not cause.
     #[must_use]
     pub fn is_stalled(&self) -> bool {
         self.handle.queue.is_stalled()

@@ -11,13 +11,14 @@ use std::time::Duration;
 use base::limits::{Bound, Limit, Unit};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use super::batch::{
     BYTES_PER_COMMIT, Batch, CommitCallback, Conditional, DeferredUpdates, LastSeen, ROWS_PER_COMMIT, event_bytes,
 };
 use super::fence::{Fences, Membership, RowWriter};
 use super::{LogOwner, Provenance, StoredMessage, WriteConditions};
+use crate::db::Recoveries;
 use crate::{AccountId, LogId, NewEvent, StorageError};
 
 /// Minimum interval between commit starts, unless a batch fills up sooner. A commit costs far more than a row, and
@@ -82,6 +83,7 @@ pub(super) struct Queue {
     wake: Notify,
     /// Starts the next commit without waiting for [`COMMIT_INTERVAL`] to elapse.
     commit_now: Notify,
+    recoveries: Recoveries,
     max_rows: usize,
     max_bytes: usize,
 }
@@ -112,8 +114,13 @@ struct State {
     /// Time of the last successful write.
     last_write_at: Option<Instant>,
     is_closed: bool,
-    /// The most recent write error, set while the writer is retrying.
-    write_error: Option<StorageError>,
+    /// The most recent write attempt, set while the writer is retrying.
+    failure: Option<FailedAttempt>,
+}
+
+struct FailedAttempt {
+    started_at: Instant,
+    error: StorageError,
 }
 
 #[derive(Default)]
@@ -150,11 +157,12 @@ enum NextAction {
 }
 
 impl Queue {
-    pub(super) fn new(max_rows: usize, max_bytes: usize) -> Self {
+    pub(super) fn new(max_rows: usize, max_bytes: usize, recoveries: Recoveries) -> Self {
         Self {
             state: Mutex::default(),
             wake: Notify::new(),
             commit_now: Notify::new(),
+            recoveries,
             max_rows,
             max_bytes,
         }
@@ -167,13 +175,13 @@ impl Queue {
             rows_max: self.max_rows as u64,
             bytes: state.bytes as u64,
             bytes_max: self.max_bytes as u64,
-            write_error: state.write_error.as_ref().map(ToString::to_string),
+            write_error: state.failure.as_ref().map(|failure| failure.error.to_string()),
         }
     }
 
     pub(super) fn is_progressing(&self) -> bool {
         let state = self.state.lock();
-        state.write_error.is_none() && state.last_write_at.is_some_and(|at| at.elapsed() < STALL_TIMEOUT)
+        state.failure.is_none() && state.last_write_at.is_some_and(|at| at.elapsed() < STALL_TIMEOUT)
     }
 
     pub(super) fn write_error(&self) -> Option<StorageError> {
@@ -181,15 +189,26 @@ impl Queue {
             "a message commit is stuck; check for a blocking lock, a full disk or an unreachable standby";
         let state = self.state.lock();
         let is_stuck = state.attempt_started_at.is_some_and(|at| at.elapsed() > STALL_TIMEOUT);
-        state
-            .write_error
-            .clone()
-            .or_else(|| is_stuck.then(|| StorageError::timed_out(STUCK)))
+        let error = state.failure.as_ref().map(|failure| failure.error.clone());
+        error.or_else(|| is_stuck.then(|| StorageError::timed_out(STUCK)))
     }
 
     pub(super) fn is_stalled(&self) -> bool {
         let state = self.state.lock();
-        state.write_error.is_some() || state.attempt_started_at.is_some_and(|at| at.elapsed() > SLOW_ATTEMPT)
+        let recovered_at = *self.recoveries.borrow();
+        let waiting_since = state.attempt_started_at.map(|at| at.max(recovered_at.unwrap_or(at)));
+        self.current_error(&state).is_some() || waiting_since.is_some_and(|at| at.elapsed() > SLOW_ATTEMPT)
+    }
+
+    /// Returns the error of the last write attempt, unless the database has recovered since that attempt began.
+    fn current_error<'a>(&self, state: &'a State) -> Option<&'a StorageError> {
+        let failure = state.failure.as_ref()?;
+        (!self.has_recovered_since(failure.started_at)).then_some(&failure.error)
+    }
+
+    /// Returns whether an outage has ended after `time`.
+    pub(super) fn has_recovered_since(&self, time: Instant) -> bool {
+        self.recoveries.borrow().is_some_and(|at| at > time)
     }
 
     pub(super) fn has_queued(&self, owner: LogOwner) -> bool {
@@ -388,8 +407,8 @@ impl Queue {
         let (sender, receiver) = oneshot::channel();
         let ready = {
             let mut state = self.state.lock();
-            if let Some(write_error) = &state.write_error {
-                Some(Err(write_error.clone()))
+            if let Some(error) = self.current_error(&state) {
+                Some(Err(error.clone()))
             } else if state.is_closed {
                 Some(Err(StorageError::Closed))
             } else if is_done(&state) {
@@ -498,8 +517,8 @@ impl Queue {
     pub(super) fn record_attempt(&self, write_error: Option<&StorageError>) {
         let failed_flushes = {
             let mut state = self.state.lock();
-            state.write_error = write_error.cloned();
-            state.attempt_started_at = None;
+            let started_at = state.attempt_started_at.take().unwrap_or_else(Instant::now);
+            state.failure = write_error.cloned().map(|error| FailedAttempt { started_at, error });
             if write_error.is_some() {
                 std::mem::take(&mut state.pending.flushes)
             } else {
@@ -512,14 +531,21 @@ impl Queue {
         }
     }
 
-    /// Waits until the queue is closed or `delay` elapses.
-    pub(super) async fn wait_until_closed(&self, delay: Duration) {
-        let _ = timeout(delay, async {
+    /// Waits until `delay` elapses, the database recovers or the queue is closed.
+    pub(super) async fn back_off(&self, delay: Duration) {
+        let now = Instant::now();
+        let mut recoveries = self.recoveries.clone();
+        let closed = async {
             while !self.is_closed() {
                 self.wake.notified().await;
             }
-        })
-        .await;
+        };
+        tokio::select! {
+            biased;
+            () = closed => {}
+            Ok(_) = recoveries.wait_for(|at| *at >= Some(now)) => {}
+            () = sleep(delay) => {}
+        }
     }
 }
 
@@ -581,7 +607,14 @@ fn pressure(used: usize, bound: usize) -> f64 {
 mod tests {
     #![allow(clippy::unwrap_used)]
 
+    use futures_util::FutureExt;
+    use tokio::sync::watch;
+
     use super::*;
+
+    fn queue(max_rows: usize, max_bytes: usize) -> Queue {
+        Queue::new(max_rows, max_bytes, watch::channel(None).1)
+    }
 
     fn row(bytes: usize) -> StoredMessage {
         StoredMessage::received(AccountId::new(1), LogId::from_raw(1), "", vec![0; bytes])
@@ -597,7 +630,7 @@ mod tests {
     fn senders_pause_when_queue_is_over_half_full() {
         let row_bytes = row(100).bytes();
         for (rows_max, bytes_max) in [(100, usize::MAX), (usize::MAX, 100 * row_bytes)] {
-            let queue = Queue::new(rows_max, bytes_max);
+            let queue = queue(rows_max, bytes_max);
             let mut pauses = Vec::new();
             for _ in 0..100 {
                 queue.append(row(100), Vec::new(), None, Box::new(|_| {})).unwrap();
@@ -613,7 +646,7 @@ mod tests {
     #[test]
     fn long_messages_are_throttled_before_queue_is_half_full() {
         const LONG: usize = 256 * 1024;
-        let queue = Queue::new(50_000, 32 << 20);
+        let queue = queue(50_000, 32 << 20);
         let add = |bytes| queue.append(row(bytes), Vec::new(), None, Box::new(|_| {})).unwrap();
         add(1_000_000);
         assert!(queue.backpressure_delay(LONG).is_zero());
@@ -626,14 +659,14 @@ mod tests {
 
     #[test]
     fn pause_is_bounded_for_single_row_queue() {
-        let queue = Queue::new(1, 1000);
+        let queue = queue(1, 1000);
         queue.append(row(1), Vec::new(), None, Box::new(|_| {})).unwrap();
         assert!(queue.backpressure_delay(1) <= MAX_BACKPRESSURE_DELAY);
     }
 
     #[tokio::test(start_paused = true)]
     async fn commits_are_paced_unless_batch_is_full_or_final() {
-        let queue = Queue::new(50_000, usize::MAX);
+        let queue = queue(50_000, usize::MAX);
         let next = async || {
             let started = Instant::now();
             let rows = queue.next_batch().await.unwrap().appends.rows().len();
@@ -656,7 +689,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn updates_are_delayed_but_rows_and_flushes_are_not() {
-        let queue = Queue::new(50_000, usize::MAX);
+        let queue = queue(50_000, usize::MAX);
         let owner = AccountId::new(1).into();
         let started = Instant::now();
         queue.acknowledge(owner, [LogId::from_raw(7)]);
@@ -685,7 +718,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn flush_waits_only_for_pending_writes() {
-        let queue = Queue::new(10, usize::MAX);
+        let queue = queue(10, usize::MAX);
         queue.flush().await.unwrap();
         queue.acknowledge(AccountId::new(1).into(), [LogId::from_raw(1)]);
         let flushed = tokio::spawn(queue.flush());
@@ -696,5 +729,62 @@ mod tests {
             flush.send(Ok(())).unwrap();
         }
         flushed.await.unwrap().unwrap();
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn failure_before_recovery_neither_stalls_log_nor_fails_flush() {
+        let (recovered_at, recoveries) = watch::channel(None);
+        let queue = Queue::new(10, usize::MAX, recoveries);
+        let fail = || {
+            queue.start_attempt();
+            queue.record_attempt(Some(&StorageError::timed_out("no response")));
+        };
+        append(&queue, 1);
+        fail();
+        assert!(queue.is_stalled());
+        assert!(queue.flush().await.is_err());
+
+        sleep(Duration::from_millis(1)).await;
+        recovered_at.send_replace(Some(Instant::now()));
+        assert!(!queue.is_stalled());
+        let mut flushed = Box::pin(queue.flush());
+        assert!((&mut flushed).now_or_never().is_none(), "the flush waits for the retry");
+        assert!(queue.write_error().is_some(), "health recovers only with a commit");
+
+        fail();
+        assert!(queue.is_stalled());
+        assert!(flushed.await.is_err());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn attempt_that_outlasts_outage_is_timed_from_recovery() {
+        let (recovered_at, recoveries) = watch::channel(None);
+        let queue = Queue::new(10, usize::MAX, recoveries);
+        queue.start_attempt();
+        sleep(SLOW_ATTEMPT * 2).await;
+        assert!(queue.is_stalled());
+
+        recovered_at.send_replace(Some(Instant::now()));
+        assert!(!queue.is_stalled());
+        sleep(SLOW_ATTEMPT * 2).await;
+        assert!(queue.is_stalled());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_new_recovery_ends_backoff() {
+        const DELAY: Duration = Duration::from_secs(2);
+        let (recovered_at, recoveries) = watch::channel(None);
+        let queue = Queue::new(10, usize::MAX, recoveries);
+        let started = Instant::now();
+        tokio::join!(queue.back_off(DELAY), async {
+            sleep(DELAY / 4).await;
+            recovered_at.send_replace(Some(Instant::now()));
+        });
+        assert_eq!(started.elapsed(), DELAY / 4);
+
+        sleep(DELAY).await;
+        let started = Instant::now();
+        queue.back_off(DELAY).await;
+        assert_eq!(started.elapsed(), DELAY);
     }
 }

@@ -1,8 +1,9 @@
 //! The message log writer, which drains the queue into group commits and retries while the database is unavailable.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use tokio::time::Instant;
 use tracing::{error, warn};
 
 use super::batch::{BYTES_PER_COMMIT, Batch, PendingAppends, PendingEvents, ROWS_PER_COMMIT, event_bytes};
@@ -171,6 +172,7 @@ impl Writer {
     async fn write_with_retry(&mut self, batch: &mut Batch) -> Result<(), StorageError> {
         let mut delay = INITIAL_BACKOFF;
         let mut conflicts = 0;
+        let mut has_outlasted_outage = false;
         loop {
             let started = Instant::now();
             self.queue.start_attempt();
@@ -195,6 +197,12 @@ impl Writer {
                 base::metrics::LOG_COLLISIONS.increment();
                 continue;
             }
+            // An attempt that began before the database recovered is no reason to fail the flushes. This never
+            // applies twice in a row, so that a flapping connection is still reported.
+            has_outlasted_outage = !has_outlasted_outage && self.queue.has_recovered_since(started);
+            if has_outlasted_outage {
+                continue;
+            }
             warn!(%error, "the database is unavailable; keeping messages in memory and retrying");
             self.queue.record_attempt(Some(error));
             for flush in batch.flushes.drain(..) {
@@ -203,7 +211,7 @@ impl Writer {
             if self.queue.is_closed() {
                 return result;
             }
-            self.queue.wait_until_closed(delay).await;
+            self.queue.back_off(delay).await;
             delay = (delay * 2).min(MAX_BACKOFF);
         }
     }
