@@ -1,13 +1,14 @@
 //! A timeout for the database reads needed to route a stanza or deliver stored messages. Writes to the message log need
 //! no timeout, because they are queued and committed in the background.
 
-use std::{future::Future, time::Duration};
+use std::{future::Future, pin::pin, time::Duration};
 
 use protocol::{Condition, StanzaError};
 use storage::StorageError;
 
 /// Query timeout. Clients give up after 15 to 30 seconds and should receive an error before then.
 pub(crate) const DATABASE_TIMEOUT: Duration = Duration::from_secs(5);
+const OUTAGE_POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Runs a query with a timeout. The query must be read-only.
 ///
@@ -35,4 +36,13 @@ pub fn database_stanza_error(operation: &str, error: &StorageError) -> StanzaErr
 pub(crate) fn is_outage(storage: &storage::Storage) -> bool {
     let log = storage.log();
     !log.is_progressing() && (log.is_stalled() || storage.is_unavailable())
+}
+
+/// Waits until a flush of the message log completes or fails, or there is an outage.
+pub(crate) async fn flush_unless_outage(
+    storage: &storage::Storage,
+    flush: impl Future<Output = Result<(), StorageError>>,
+) {
+    let mut flush = pin!(flush);
+    while tokio::time::timeout(OUTAGE_POLL_INTERVAL, &mut flush).await.is_err() && !is_outage(storage) {}
 }

@@ -176,9 +176,7 @@ impl Router {
         self.broken_streams.on_joined();
         if let Some(_fence) = fence {
             self.membership.resync_after_rejoin(self, epoch).await;
-            // Rows that the previous incarnation left queued are fenced, and should be stored again before newer ones.
-            let _ = tokio::time::timeout(DATABASE_RETRY_DELAY, self.storage().log().flush_messages()).await;
-            self.sequencer.resubmit(self);
+            self.sequencer.resubmit(self, epoch).await;
             for session in self.directory().all() {
                 resend::on_unfenced(&session);
             }

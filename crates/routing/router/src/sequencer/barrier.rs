@@ -45,6 +45,7 @@ impl State {
         match lane.barrier {
             Barrier::Waived => return true,
             // This node's own rows are on their way from the write queue back to the outbox.
+            _ if self.is_rejoining && !self.is_departing => return false,
             Barrier::Waiting(_) if *self.is_writer_fenced.borrow() || !router.is_active() => return false,
             Barrier::Waiting(_) | Barrier::Idle => {}
         }

@@ -36,10 +36,13 @@ use tokio::{
 };
 
 use crate::{
-    Account, MessageIdentity, Peers, Router, RoutingState, Session, delivery_unknown_error,
+    Account, MessageIdentity, Peers, Router, RoutingState, Session,
+    database_timeout::flush_unless_outage,
+    delivery_unknown_error,
     message_rules::is_carbon_or_query_result,
     peers::frame::{self, Frame},
 };
+use barrier::{Barrier, MAX_WAIT};
 use dissolution::Dissolution;
 pub(crate) use gap::{ArchivePosition, GapRisk, TransferredPosition, open as open_gap};
 use locks::Locks;
@@ -356,6 +359,7 @@ impl Sequencer {
     }
 
     /// Starts over under a new incarnation, or standalone. `has_gaps` means that peers may have served without this node.
+    /// Submissions then wait until the caller has run [`Self::resubmit`].
     pub(crate) fn reset(&self, router: &Arc<Router>, peers: Arc<dyn Peers>, has_gaps: bool) {
         let mut state = self.state.lock();
         let nodes = peers.nodes();
@@ -366,13 +370,20 @@ impl Sequencer {
         let is_dissolving = peers.is_standalone() && !state.is_departing && !former_peers.is_empty();
         state.dissolution = is_dissolving.then(|| Dissolution::start(router.storage.clone(), former_peers));
         state.peers = peers;
+        state.is_rejoining = has_gaps;
         state.writer = router.storage.log().writer();
         state.is_writer_fenced.send_replace(false);
         state.last_received.clear();
         let clock = state.clock_skew.remove(physical_time(router), |_| true);
         router.storage.log().observe(clock);
 
+        let is_departing = state.is_departing;
         for lane in state.lanes.values_mut() {
+            // Time spent waiting while this node was cut off is no reason to overtake the rows that it has left queued.
+            if !is_departing {
+                lane.barrier = Barrier::Idle;
+            }
+
             // Jobs that have already run report their outcome as usual.
             let first_unstarted = lane
                 .jobs
@@ -429,9 +440,19 @@ impl Sequencer {
         state.waive_barriers(router);
     }
 
-    /// Resubmits everything that is in doubt without further delay, so that it stays ahead of newer messages.
-    pub(crate) fn resubmit(&self, router: &Arc<Router>) {
+    /// Resubmits everything that is in doubt after a rejoin, so that it stays ahead of newer messages.
+    ///
+    /// That includes the rows that the previous incarnation left queued, so this first waits for the database to reject
+    /// them. The wait has the same limits as a [`barrier`]. Does nothing if this node has left or rejoined since `epoch`.
+    pub(crate) async fn resubmit(&self, router: &Arc<Router>, epoch: u64) {
+        let flush = router.storage.log().flush_messages();
+        let _ = timeout(MAX_WAIT, flush_unless_outage(&router.storage, flush)).await;
+
         let mut state = self.state.lock();
+        if !router.cluster_state.is_current(epoch) {
+            return;
+        }
+        state.is_rejoining = false;
         state.lanes.values_mut().for_each(|lane| lane.outbox.unpark());
         state.advance_all(router);
     }

@@ -3,17 +3,13 @@
 use std::{
     collections::{HashMap, VecDeque},
     mem,
-    pin::pin,
     sync::Arc,
     time::Duration,
 };
 
 use base::hash::RandomState;
 use protocol::Jid;
-use tokio::{
-    sync::watch,
-    time::{sleep, timeout},
-};
+use tokio::{sync::watch, time::sleep};
 
 use super::{
     barrier::Barrier,
@@ -27,7 +23,7 @@ use super::{
 };
 use crate::{
     Peers, Router, Sessions, Standalone,
-    database_timeout::is_outage,
+    database_timeout::{flush_unless_outage, is_outage},
     peers::frame::{self, Frame},
     replay::HoldGuard,
 };
@@ -45,6 +41,8 @@ pub(super) struct State {
     /// delivered again under another stanza ID.
     pub(super) is_writer_fenced: watch::Sender<bool>,
     pub(super) locks: Locks,
+    /// Whether this node has rejoined, but has yet to take back the rows that its previous incarnation left queued.
+    pub(super) is_rejoining: bool,
     /// Whether this node is shutting down while its cluster may keep serving.
     pub(super) is_departing: bool,
     /// Set if this node has left its peers because clustering was disabled.
@@ -88,6 +86,7 @@ impl State {
             writer: None,
             is_writer_fenced: watch::Sender::new(false),
             locks: Locks::default(),
+            is_rejoining: false,
             is_departing: false,
             dissolution: None,
             online: HashMap::default(),
@@ -354,8 +353,8 @@ impl State {
         router.cluster_state.spawn({
             let router = router.clone();
             async move {
-                let mut flush = pin!(router.storage.log().flush_owner(account.id.into()));
-                while timeout(RETRY_DELAY, &mut flush).await.is_err() && !is_outage(&router.storage) {}
+                let flush = router.storage.log().flush_owner(account.id.into());
+                flush_unless_outage(&router.storage, flush).await;
                 send(&router, &*peers, node, &jid, grant);
             }
         });

@@ -394,12 +394,15 @@ async fn message_stays_behind_earlier_one_whose_write_is_fenced() {
         OriginRejoins,
         /// The origin gets a new writer and finds the recipient offline, so it stores both messages itself.
         OriginRejoinsAndTakesOver,
+        /// The origin gets a new writer and is the sequencer again, so the second message never waits for a handover.
+        OriginRejoinsAsSequencer,
     }
 
     for (sequencer, recovery) in [
         (1, Recovery::WriterRecovers),
         (3, Recovery::OriginRejoins),
         (1, Recovery::OriginRejoinsAndTakesOver),
+        (1, Recovery::OriginRejoinsAsSequencer),
     ] {
         let case = format!("sequencer {sequencer}, {recovery:?}");
         let cluster = with_fenced_writer(3, sequencer).await;
@@ -411,11 +414,15 @@ async fn message_stays_behind_earlier_one_whose_write_is_fenced() {
         let log = cluster.harness(sequencer).router.storage().log();
         let mut rejoin = Box::pin(cluster.join(1));
 
-        // The first message stays in its sequencer's write queue while node 2 takes over the account.
+        // The first message stays in its sequencer's write queue while the second one arrives.
         let handover = async {
             origin.inject(&remote_chat(1)).await;
             assert_eq!(wait_for_messages(&cluster, &mut phone, 1).await, ["1"], "{case}");
-            first_session.leaves().await;
+            if recovery == Recovery::OriginRejoinsAsSequencer {
+                cluster.fence(1, true);
+            } else {
+                first_session.leaves().await;
+            }
             let _ = timeout(SETTLE_TIMEOUT, cluster.settle()).await;
             origin.inject(&remote_chat(2)).await;
 
@@ -425,7 +432,7 @@ async fn message_stays_behind_earlier_one_whose_write_is_fenced() {
                     cluster.expel(1).await;
                     rejoin.as_mut().await;
                 }
-                Recovery::OriginRejoinsAndTakesOver => {
+                Recovery::OriginRejoinsAndTakesOver | Recovery::OriginRejoinsAsSequencer => {
                     cluster.expel(1).await;
                     phone.leaves().await;
                     log.join(GROUP, 11);
@@ -440,7 +447,10 @@ async fn message_stays_behind_earlier_one_whose_write_is_fenced() {
         log.flush().await.expect("the log flushes");
 
         cluster.list_member(sequencer).await;
-        if recovery == Recovery::OriginRejoinsAndTakesOver {
+        if matches!(
+            recovery,
+            Recovery::OriginRejoinsAndTakesOver | Recovery::OriginRejoinsAsSequencer
+        ) {
             rejoin.await;
         }
         let stored = async {
