@@ -117,7 +117,7 @@ impl<V: DeserializeOwned> Directory<V> {
                 decode(key.clone(), entry.owner, entry.stamp, &entry.value).map(DirectoryChange::Removed)
             }
             Change::Reset => Some(DirectoryChange::Reset),
-            Change::MemberAdded(_) | Change::MemberRemoved(_) | Change::Put(..) | Change::Removed(..) => None,
+            Change::MemberAdded(_) | Change::MemberRemoved(..) | Change::Put(..) | Change::Removed(..) => None,
         }
     }
 }

@@ -50,9 +50,10 @@ pub trait ClusterHandler: Send + Sync + 'static {
     fn on_state_changed(&self, membership: &Arc<Membership>, machine: &StateMachine, changes: &[Change]);
 
     /// Called after [`ClusterHandler::on_state_changed`] has reported the loss of a member. `undelivered` holds the
-    /// stream messages that the member is not known to have handled, and `silence` is the time since it was last heard
-    /// from. Blocks Raft, so it must return promptly.
-    fn on_node_lost(&self, node: NodeId, undelivered: Vec<Bytes>, silence: std::time::Duration);
+    /// stream messages that the member is not known to have handled. `loss_window` is how far back its own messages
+    /// may have been lost: the time since it was last heard from, but no less than the lease timeout if it was expelled.
+    /// Blocks Raft, so it must return promptly.
+    fn on_node_lost(&self, node: NodeId, undelivered: Vec<Bytes>, loss_window: std::time::Duration);
 
     /// Called after this node has left, with the messages it failed to deliver under an earlier node ID. The recipient
     /// is presumed to be alive.

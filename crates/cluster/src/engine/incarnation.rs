@@ -7,6 +7,7 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
 use tokio_util::task::AbortOnDropHandle;
@@ -24,7 +25,7 @@ use crate::discovery::{Discovery, LocalNode};
 use crate::lease::{Micros, SECOND};
 use crate::link::{ClusterCa, Identity, LinkSettings, Links, Port};
 use crate::raft::{ChangeListener, Consensus};
-use crate::state::{Batch, Change, Command, Member};
+use crate::state::{Batch, Change, Command, Member, RemovalCause};
 use crate::{Group, NodeId, clock};
 
 /// State that lives as long as one node ID.
@@ -321,8 +322,13 @@ impl Driver {
         else {
             return;
         };
+        let command = if self.lease.has_exited(node) {
+            Command::RemoveMember(node)
+        } else {
+            Command::ExpelMember(node)
+        };
         tokio::spawn(async move {
-            let commands = vec![Command::RemoveMember(node)];
+            let commands = vec![command];
             let result = tokio::time::timeout(PROPOSAL_TIMEOUT, consensus.propose(Batch { commands })).await;
             if !matches!(result, Ok(Ok(_))) {
                 tracing::debug!(target: "cluster", %node, ?result, "removal of dead member was not confirmed");
@@ -353,6 +359,7 @@ impl Driver {
         let streams = MemberStreams::default();
         let links = Arc::downgrade(&incarnation.links);
         let events = Arc::clone(&self.events);
+        let dead_after = Duration::from_micros(self.lease.dead_after().unsigned_abs());
         Arc::new(move |machine, changes| {
             let Some(links) = links.upgrade() else { return };
             // This comes first, because the handler may send to a new member right away.
@@ -364,13 +371,16 @@ impl Driver {
                     events.set_members(machine.members().keys().copied());
                 }
             }
-            for node in gone {
-                let silence = links
-                    .last_heard(node)
-                    .map_or(std::time::Duration::MAX, |at| at.elapsed());
+            for (node, cause) in gone {
+                let silence = links.last_heard(node).map_or(Duration::MAX, |at| at.elapsed());
+                let loss_window = match cause {
+                    RemovalCause::Exit => silence,
+                    // A partition can heal just before the removal, in time for a handshake but not for the backlog.
+                    RemovalCause::Expulsion => silence.max(dead_after),
+                };
                 let messages = links.remove_peer(node);
                 if membership.is_some() {
-                    handler.on_node_lost(node, messages, silence);
+                    handler.on_node_lost(node, messages, loss_window);
                 }
             }
         })

@@ -2,7 +2,7 @@
 //!
 //! **Invariant:** a stream between two members loses messages only if one of their incarnations ends.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use parking_lot::Mutex;
 
@@ -10,7 +10,7 @@ use super::driver::Driver;
 use crate::NodeId;
 use crate::lease::{Message, Micros, Peer};
 use crate::link::Links;
-use crate::state::{Change, StateMachine};
+use crate::state::{Change, RemovalCause, StateMachine};
 
 /// The other members, as of the last state change.
 #[derive(Default)]
@@ -18,10 +18,15 @@ pub(super) struct MemberStreams(Mutex<BTreeSet<NodeId>>);
 
 impl MemberStreams {
     /// Opens a stream to each new member. Returns the members that are gone, including those whose removal this node
-    /// skipped by installing a snapshot.
-    pub(super) fn update(&self, links: &Links, machine: &StateMachine, changes: &[Change]) -> BTreeSet<NodeId> {
+    /// skipped by installing a snapshot. Those count as expelled, because the cause is unknown.
+    pub(super) fn update(
+        &self,
+        links: &Links,
+        machine: &StateMachine,
+        changes: &[Change],
+    ) -> BTreeMap<NodeId, RemovalCause> {
         if !changes.iter().any(Change::affects_members) {
-            return BTreeSet::new();
+            return BTreeMap::new();
         }
 
         let mut members: BTreeSet<NodeId> = machine.members().keys().copied().collect();
@@ -31,14 +36,15 @@ impl MemberStreams {
         }
 
         let mut known = self.0.lock();
-        let mut gone: BTreeSet<NodeId> = known.difference(&members).copied().collect();
+        let missing = known.difference(&members);
+        let mut gone: BTreeMap<_, _> = missing.map(|node| (*node, RemovalCause::Expulsion)).collect();
         *known = members;
         // A single batch can both admit and remove a node.
         for change in changes {
-            if let Change::MemberRemoved(node) = change
+            if let Change::MemberRemoved(node, cause) = change
                 && *node != links.node()
             {
-                gone.insert(*node);
+                gone.insert(*node, *cause);
             }
         }
         gone

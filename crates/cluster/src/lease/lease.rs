@@ -280,6 +280,12 @@ impl Lease {
             .collect()
     }
 
+    /// Returns how long after a member's last grant the leader declares it dead.
+    #[must_use]
+    pub fn dead_after(&self) -> Micros {
+        self.settings.dead_after
+    }
+
     /// Returns `true` if a probe from this node has proven `node` dead.
     #[must_use]
     pub fn is_proven_dead(&self, node: NodeId) -> bool {

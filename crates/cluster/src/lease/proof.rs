@@ -4,7 +4,7 @@
 //! have begun after the node was last heard from. It must also either be refused, which means that no process is
 //! running, or reach a node with a higher ID, which means that the old one has been replaced.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::lease::IntervalTimer;
 use super::{Bug, Effect, Lease, Micros, NEVER, ProbeResult, ServerId};
@@ -17,6 +17,8 @@ pub(super) struct LivenessEvidence {
     last_heard: BTreeMap<NodeId, Micros>,
     /// Nodes that are proven dead, with the start time of the probe that proved it.
     proven_dead: BTreeMap<NodeId, Micros>,
+    /// Those of them whose process has exited. The others may only have started a new incarnation.
+    exited: BTreeSet<NodeId>,
 }
 
 impl LivenessEvidence {
@@ -35,10 +37,17 @@ impl LivenessEvidence {
     pub(super) fn retain(&mut self, is_known: impl Fn(&NodeId) -> bool) {
         self.last_heard.retain(|node, _| is_known(node));
         self.proven_dead.retain(|node, _| is_known(node));
+        self.exited.retain(is_known);
     }
 }
 
 impl Lease {
+    /// Returns `true` if a probe from this node has proven that the process of `node` exited.
+    #[must_use]
+    pub fn has_exited(&self, node: NodeId) -> bool {
+        self.liveness.exited.contains(&node)
+    }
+
     /// Handles the result of an [`Effect::Probe`] that started at `began`.
     pub fn on_probe_result(&mut self, server: ServerId, result: ProbeResult, began: Micros, now: Micros) {
         if !self.settings.trust_refused || self.has_left() {
@@ -63,6 +72,9 @@ impl Lease {
             };
             if node_server == server && is_gone && (began > heard_at || self.has_bug(Bug::TrustEarlyProbe)) {
                 has_new_proof |= self.liveness.proven_dead.insert(node, began).is_none();
+                if result == ProbeResult::Refused {
+                    self.liveness.exited.insert(node);
+                }
             }
         }
 

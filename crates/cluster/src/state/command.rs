@@ -44,7 +44,7 @@ pub struct Entry {
 pub enum Command {
     /// Add a member. Any earlier member with the same `ServerId` is removed.
     AddMember(Member),
-    /// Remove a member that has died or left, along with its entries.
+    /// Remove a member that has exited or left, along with its entries.
     RemoveMember(NodeId),
     /// Write an entry.
     Put(Put),
@@ -56,6 +56,8 @@ pub enum Command {
     SetLimits(CacheId, SizeLimits),
     /// Acquire a lock or extend its lease.
     Lock(LockRequest),
+    /// Like `RemoveMember`, for a member whose process may still be running.
+    ExpelMember(NodeId),
 }
 
 /// Size limits for a cache. Exceeding them evicts the oldest shared entries, and a write is rejected if eviction cannot
@@ -151,13 +153,22 @@ pub enum Change {
     /// A member was added.
     MemberAdded(Member),
     /// A member was removed, along with its entries.
-    MemberRemoved(NodeId),
+    MemberRemoved(NodeId, RemovalCause),
     /// An entry was added or changed.
     Put(CacheId, Bytes, Entry),
     /// An entry was removed.
     Removed(CacheId, Bytes, Entry),
     /// The entire state was replaced, because a snapshot was installed or the node joined a different cluster instance.
     Reset,
+}
+
+/// Why a member was removed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum RemovalCause {
+    /// Its process exited, or it left voluntarily.
+    Exit,
+    /// Its lease expired, or a new incarnation replaced it. It may have kept serving clients while its links were failing.
+    Expulsion,
 }
 
 /// Commands that are applied together, in one log entry.
@@ -181,7 +192,11 @@ impl Command {
             Self::Put(put) => 2 * BYTES_OVERHEAD + put.key.len() + put.entry.value.len(),
             Self::Remove(remove) => BYTES_OVERHEAD + remove.key.len(),
             Self::Lock(request) => BYTES_OVERHEAD + request.key.len(),
-            Self::AddMember(_) | Self::RemoveMember(_) | Self::Expire(_) | Self::SetLimits(..) => 0,
+            Self::AddMember(_)
+            | Self::RemoveMember(_)
+            | Self::ExpelMember(_)
+            | Self::Expire(_)
+            | Self::SetLimits(..) => 0,
         };
         size_of::<Self>() + heap
     }
@@ -194,7 +209,11 @@ impl Command {
                 Self::Put(put) => put.key.len() + put.entry.value.len(),
                 Self::Remove(remove) => remove.key.len(),
                 Self::Lock(request) => request.key.len(),
-                Self::AddMember(_) | Self::RemoveMember(_) | Self::Expire(_) | Self::SetLimits(..) => 0,
+                Self::AddMember(_)
+                | Self::RemoveMember(_)
+                | Self::ExpelMember(_)
+                | Self::Expire(_)
+                | Self::SetLimits(..) => 0,
             }
     }
 }
@@ -204,7 +223,7 @@ impl Change {
     #[must_use]
     pub fn affects_members(&self) -> bool {
         match self {
-            Self::MemberAdded(_) | Self::MemberRemoved(_) | Self::Reset => true,
+            Self::MemberAdded(_) | Self::MemberRemoved(..) | Self::Reset => true,
             Self::Put(..) | Self::Removed(..) => false,
         }
     }

@@ -9,7 +9,10 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use super::contents::{CacheContents, Size};
-use super::{CacheId, Change, Command, Entry, EntryRef, Expect, LockRequest, Member, Outcome, Put, Remove, SizeLimits};
+use super::{
+    CacheId, Change, Command, Entry, EntryRef, Expect, LockRequest, Member, Outcome, Put, RemovalCause, Remove,
+    SizeLimits,
+};
 use crate::NodeId;
 use crate::lease::DepartedNodes;
 
@@ -101,7 +104,11 @@ impl StateMachine {
         match command {
             Command::AddMember(member) => self.add_member(member, changes),
             Command::RemoveMember(node) => {
-                self.remove_member(node, changes);
+                self.remove_member(node, RemovalCause::Exit, changes);
+                Outcome::Done
+            }
+            Command::ExpelMember(node) => {
+                self.remove_member(node, RemovalCause::Expulsion, changes);
                 Outcome::Done
             }
             Command::Put(put) => self.put(put, changes),
@@ -137,14 +144,14 @@ impl StateMachine {
             return Outcome::Rejected;
         }
         for node in previous {
-            self.remove_member(node, changes);
+            self.remove_member(node, RemovalCause::Expulsion, changes);
         }
         self.members.insert(member.node, member.clone());
         changes.push(Change::MemberAdded(member));
         Outcome::Done
     }
 
-    fn remove_member(&mut self, node: NodeId, changes: &mut Vec<Change>) {
+    fn remove_member(&mut self, node: NodeId, cause: RemovalCause, changes: &mut Vec<Change>) {
         self.departed.insert(node);
         if self.members.remove(&node).is_none() {
             return;
@@ -152,7 +159,7 @@ impl StateMachine {
         for contents in self.caches.values_mut() {
             contents.remove_owned_by(node);
         }
-        changes.push(Change::MemberRemoved(node));
+        changes.push(Change::MemberRemoved(node, cause));
     }
 
     fn put(&mut self, put: Put, changes: &mut Vec<Change>) -> Outcome {

@@ -144,6 +144,21 @@ fn new_incarnation_replaces_previous_member() {
 }
 
 #[test]
+fn removal_reports_whether_member_may_still_be_running() {
+    for (command, cause) in [
+        (Command::RemoveMember(NodeId(1)), RemovalCause::Exit),
+        (Command::ExpelMember(NodeId(1)), RemovalCause::Expulsion),
+        (up(3, 1), RemovalCause::Expulsion),
+    ] {
+        let mut machine = StateMachine::default();
+        machine.apply(up(1, 1), &mut Vec::new());
+        let mut changes = Vec::new();
+        machine.apply(command, &mut changes);
+        assert_eq!(changes[0], Change::MemberRemoved(NodeId(1), cause));
+    }
+}
+
+#[test]
 fn entry_is_removed_at_expiry() {
     let mut lock = entry(Some(1), 7, 0);
     lock.expires_at_micros = Some(100);

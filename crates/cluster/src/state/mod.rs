@@ -21,7 +21,7 @@ mod shards;
 mod random_tests;
 
 pub use command::{
-    Batch, CacheId, Change, Command, Entry, Expect, LockRequest, Member, Outcome, Put, Remove, SizeLimits,
+    Batch, CacheId, Change, Command, Entry, Expect, LockRequest, Member, Outcome, Put, RemovalCause, Remove, SizeLimits,
 };
 pub(crate) use command::{MAX_BATCH_BYTES, MAX_BATCH_COMMANDS};
 pub use contents::Size;

@@ -51,6 +51,7 @@ fn command() -> impl Strategy<Value = Command> {
             joined_at_micros: 0,
         })),
         1 => (1..5_u64).prop_map(|node| Command::RemoveMember(NodeId(node))),
+        1 => (1..5_u64).prop_map(|node| Command::ExpelMember(NodeId(node))),
         1 => (0..50_i64).prop_map(Command::Expire),
         1 => (cache(), proptest::option::of(0..8_u64), proptest::option::of(0..40_u64))
             .prop_map(|(cache, entries, bytes)| Command::SetLimits(cache, SizeLimits { entries, bytes })),

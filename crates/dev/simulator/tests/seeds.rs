@@ -104,6 +104,7 @@ mod regressions {
         origin_overtakes_its_own_rows: "90082",
         message_overtakes_after_logout: "90104",
         rejoin_while_log_writer_backs_off: "110128 120587",
+        partition_heals_just_before_expulsion: "120109",
     }
 }
 

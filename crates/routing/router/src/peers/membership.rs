@@ -69,20 +69,20 @@ impl Router {
     ///
     /// Each surviving node notifies its own users that the peer's sessions have ended. Unacknowledged messages go to
     /// other sessions or stay in the log. `undelivered` holds the frames that never reached the peer (see
-    /// [`Router::on_undelivered`]), and `silence` is the time since it was last heard from.
+    /// [`Router::on_undelivered`]), and `loss_window` is how far back its frames may have been lost.
     ///
     /// The call itself removes the peer from routing and sequencing, so its fence must already be queued in the log.
     /// The returned future does the rest, and may wait for the database.
-    pub fn on_node_gone(self: &Arc<Self>, node: u64, undelivered: Vec<Bytes>, silence: Duration) -> BoxFuture<()> {
+    pub fn on_node_gone(self: &Arc<Self>, node: u64, undelivered: Vec<Bytes>, loss_window: Duration) -> BoxFuture<()> {
         // Stop trusting cached logins, because the peer may have changed a password without notifying the other nodes.
         self.storage().accounts().mark_login_cache_stale();
-        self.resync.resend_recent_items(&self.context(), silence);
+        self.resync.resend_recent_items(&self.context(), loss_window);
         self.forwarder.retry_undelivered_acks(node, &undelivered);
         let lost = self.cluster_state().remote_sessions.take(|entry| entry.node == node);
         // The peer's clients may reconnect and resend before the cleanup runs.
         self.broken_streams.on_sessions_lost(&lost);
-        self.sequencer.on_node_gone(self, node, GapRisk::after(silence));
-        self.resync.moves.on_node_gone(&self.resync.gaps, node, silence);
+        self.sequencer.on_node_gone(self, node, GapRisk::after(loss_window));
+        self.resync.moves.on_node_gone(&self.resync.gaps, node, loss_window);
 
         let router = self.clone();
         Box::pin(async move {

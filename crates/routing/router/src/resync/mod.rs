@@ -210,9 +210,9 @@ impl Resync {
         self.add_to_available_sessions(cx, &Gap::LastItems);
     }
 
-    /// Schedules the PEP last items that a peer may have failed to announce before or during its `silence`.
-    pub(crate) fn resend_recent_items(&self, cx: &Context, silence: Duration) {
-        self.add_to_available_sessions(cx, &Gap::recent_items(cx, silence));
+    /// Schedules the PEP last items that a peer may have failed to announce before or during the last `loss_window`.
+    pub(crate) fn resend_recent_items(&self, cx: &Context, loss_window: Duration) {
+        self.add_to_available_sessions(cx, &Gap::recent_items(cx, loss_window));
     }
 
     fn add_to_available_sessions(&self, cx: &Context, gap: &Gap) {

@@ -66,10 +66,10 @@ impl Moves {
         self.handed_over.lock().insert(node);
     }
 
-    /// Handles the loss of a peer that was last heard from `silence` ago.
-    pub(crate) fn on_node_gone(&self, gaps: &Gaps, node: u64, silence: Duration) {
+    /// Handles the loss of a peer whose frames may have been lost during the last `loss_window`.
+    pub(crate) fn on_node_gone(&self, gaps: &Gaps, node: u64, loss_window: Duration) {
         if !self.handed_over.lock().remove(&node) {
-            self.resync_arrivals(gaps, silence.saturating_add(LATE_FRAME_WINDOW));
+            self.resync_arrivals(gaps, loss_window.saturating_add(LATE_FRAME_WINDOW));
         }
     }
 

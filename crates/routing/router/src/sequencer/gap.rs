@@ -42,10 +42,11 @@ pub(crate) enum GapRisk {
 }
 
 impl GapRisk {
-    /// Classifies the loss of a peer by how long it had been silent. Only an exit is detected before its lease expires.
-    pub(crate) fn after(silence: Duration) -> Self {
+    /// Classifies the loss of a peer by how far back its frames may have been lost. That is less than the lease timeout
+    /// only if its process exited.
+    pub(crate) fn after(loss_window: Duration) -> Self {
         const MAX_EXIT_DETECTION: Duration = Duration::from_millis(2500);
-        if silence < MAX_EXIT_DETECTION {
+        if loss_window < MAX_EXIT_DETECTION {
             Self::Unlikely
         } else {
             Self::Likely

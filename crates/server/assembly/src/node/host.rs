@@ -216,7 +216,9 @@ async fn handle_losses(router: Arc<Router>, mut receiver: mpsc::UnboundedReceive
                 membership.drained(node).await;
                 continue;
             }
-            NodeLossEvent::Node(node, undelivered, silence) => router.on_node_gone(node.0, undelivered, silence),
+            NodeLossEvent::Node(node, undelivered, loss_window) => {
+                router.on_node_gone(node.0, undelivered, loss_window)
+            }
             NodeLossEvent::Undelivered(node, messages) => Box::pin(async move {
                 router.on_undelivered(node.0, messages).await;
             }),
@@ -291,12 +293,12 @@ impl ClusterHandler for ClusterEventHandler {
         }
     }
 
-    fn on_node_lost(&self, node: NodeId, undelivered: Vec<Bytes>, silence: Duration) {
+    fn on_node_lost(&self, node: NodeId, undelivered: Vec<Bytes>, loss_window: Duration) {
         self.router.storage().log().fence(node.0);
         if let Some(membership) = self.membership() {
             self.queue_loss(NodeLossEvent::StreamEnded(membership, node));
         }
-        self.queue_loss(NodeLossEvent::Node(node, undelivered, silence));
+        self.queue_loss(NodeLossEvent::Node(node, undelivered, loss_window));
     }
 
     fn on_undelivered(&self, node: NodeId, messages: Vec<Bytes>) {
