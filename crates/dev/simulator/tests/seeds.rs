@@ -105,6 +105,7 @@ mod regressions {
         message_overtakes_after_logout: "90104",
         rejoin_while_log_writer_backs_off: "110128 120587",
         partition_heals_just_before_expulsion: "120109",
+        failover_loses_fence: "120466",
     }
 }
 

@@ -1,9 +1,14 @@
 //! Conditional writes to the message log: deduplication and fencing.
 
+use std::time::Duration;
+
 use storage::{
     AccountId, ListedMember, Log, Provenance, StorageError, StoredMessage, Takeover, TakeoverReason, WriteConditions,
 };
-use tokio::sync::oneshot;
+use tokio::{
+    sync::oneshot,
+    time::{sleep, timeout},
+};
 
 use crate::Fixture;
 
@@ -15,6 +20,14 @@ on_every_database!(
     new_group_fences_only_earlier_groups,
     rejoining_preserves_queued_rows,
 );
+
+/// SQLite has no failovers.
+mod failover {
+    use super::fence_lost_in_failover_is_repeated;
+
+    on_every_database!(@module postgres, Postgres, #[ignore = "needs a database server"] fence_lost_in_failover_is_repeated);
+    on_every_database!(@module mysql, Mysql, #[ignore = "needs a database server"] fence_lost_in_failover_is_repeated);
+}
 
 type Outcome = oneshot::Receiver<Result<(), StorageError>>;
 
@@ -183,6 +196,41 @@ async fn fenced_member_cannot_write(fx: Fixture) {
         unconditional.await.unwrap();
     }
     assert_eq!(fx.undelivered(juliet).await.len(), 3);
+}
+
+async fn fence_lost_in_failover_is_repeated(fx: Fixture) {
+    start_group(&fx, 6).await;
+    let former_member = fx.open_again(|_| {}).await;
+    former_member.log().join(6, 3);
+    former_member.log().check_writer(3).await.unwrap();
+
+    start_group(&fx, 7).await;
+    let log = fx.storage.log();
+    log.join(7, 1);
+    log.fence(2);
+    log.flush().await.unwrap();
+
+    // The promoted standby is another instance, and never received the fences.
+    let lose_fences = "UPDATE log_writers SET fenced_at = NULL";
+    fx.database.execute(lose_fences).await.unwrap();
+    let promote = "UPDATE database_epoch SET instance = 'former primary'";
+    fx.database.execute(promote).await.unwrap();
+    let peer = fx.open_again(|_| {}).await;
+    peer.log().join(7, 2);
+    peer.log().check_writer(2).await.unwrap();
+
+    // Concurrent queries make the node open a connection, as a failover would.
+    let fenced = async {
+        while !matches!(peer.log().check_writer(2).await, Err(StorageError::Fenced)) {
+            futures_util::future::join_all((0..20).map(|_| fx.storage.check())).await;
+            sleep(Duration::from_millis(10)).await;
+        }
+    };
+    let result = timeout(Duration::from_secs(30), fenced).await;
+    result.expect("the fence should be repeated");
+    log.flush().await.unwrap();
+    let juliet = fx.account("juliet").await;
+    assert_fenced(append_as(&fx, former_member.log(), juliet, 3)).await;
 }
 
 async fn new_group_fences_only_earlier_groups(fx: Fixture) {

@@ -21,8 +21,8 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use base::failpoint::Failpoint;
-use parking_lot::Mutex;
 use sqlx::AssertSqlSafe;
+use tokio::sync::watch;
 
 use super::connection::{Connection, Fetch};
 use super::{Db, Sql, args};
@@ -61,11 +61,11 @@ pub(super) struct Epoch {
     /// Whether new connections check the instance. This is `false` until the schema has been migrated, and in processes
     /// that only inspect or restore the database.
     is_enforced: AtomicBool,
-    current: Mutex<EpochRow>,
+    current: watch::Sender<EpochRow>,
 }
 
 /// The single row in `database_epoch`.
-#[derive(Default)]
+#[derive(Default, PartialEq, Eq)]
 struct EpochRow {
     instance: String,
     /// Lower bound for the version numbers, such as roster versions, that are issued in this epoch.
@@ -84,6 +84,17 @@ impl Db {
         self.pool.acquire().await.map(drop)
     }
 
+    /// Calls `on_epoch` whenever this process enters a new epoch, in which earlier commits may be missing. Never completes.
+    pub(crate) async fn watch_epochs(&self, on_epoch: impl Fn()) {
+        if let Some(primary) = self.primary() {
+            let mut epochs = primary.epoch.current.subscribe();
+            while epochs.changed().await.is_ok() {
+                on_epoch();
+            }
+        }
+        std::future::pending::<()>().await;
+    }
+
     /// Forces a new epoch at the next startup. Needed after a restore, which discards commits without changing the
     /// instance.
     pub(crate) async fn end_epoch(&self) -> Result<(), StorageError> {
@@ -100,7 +111,7 @@ impl Epoch {
 
     /// See [`super::Transaction::version_floor`].
     pub(super) fn version_floor(&self) -> i64 {
-        self.current.lock().version_floor
+        self.current.borrow().version_floor
     }
 
     /// Prepares a new connection to a writable server, starting a new epoch if the instance has changed.
@@ -124,7 +135,11 @@ impl Epoch {
         if recorded.instance != actual {
             recorded = start_epoch(connection, instance).await?;
         }
-        *self.current.lock() = recorded;
+        self.current.send_if_modified(|current| {
+            let is_new = *current != recorded;
+            *current = recorded;
+            is_new
+        });
         Ok(())
     }
 
@@ -134,7 +149,7 @@ impl Epoch {
         let script = AssertSqlSafe(format!("{script}; SELECT {POSTGRES_INSTANCE}"));
         let row = connection.first_row(script).await?;
         Ok(match row.map(|row| row.maybe_text(0)) {
-            Some(Ok(Some(instance))) => instance == self.current.lock().instance,
+            Some(Ok(Some(instance))) => instance == self.current.borrow().instance,
             // A transaction that begins on a standby stays read-only.
             Some(Ok(None)) => true,
             Some(Err(_)) | None => false,

@@ -8,10 +8,13 @@
 //! 3. A fence marks the entry, creating it if necessary. It waits for a commit in progress, which the database aborts
 //!    after five seconds of silence (see `db::connection`).
 //!
-//! If a failover loses an entry, its writer repeats step 1. Entries are keyed by the group's random ID, so a node ID
-//! that is reissued in a restored or copied database never matches an old fence.
+//! If a failover loses an entry, its writer repeats step 1. It may also lose a fence, so every node repeats its latest
+//! fences in each new epoch (see `db::epoch`). The fenced node can commit until one of them has done so.
+//!
+//! Entries are keyed by the group's random ID, so a node ID that is reissued in a restored or copied database never
+//! matches an old fence.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 
 use super::Log;
 use crate::StorageError;
@@ -19,6 +22,8 @@ use crate::db::{Db, Sql, Transaction, Value, args, timed};
 
 /// How long a fence is kept, which is far longer than a node can plausibly be paused.
 const RETENTION_MILLIS: i64 = 30 * 24 * 60 * 60 * 1000;
+/// Number of fences that are repeated after a failover. Only those within the standby's lag can have been lost.
+const REPEATED_FENCES: usize = 8;
 
 impl Log {
     /// Returns this node's current incarnation, or `None` while it is standalone.
@@ -64,10 +69,11 @@ impl Log {
     /// removals that this node missed while it was rejoining or catching up from a snapshot.
     pub fn set_members(&self, members: BTreeSet<u64>) {
         self.handle.queue.change_membership(|membership, fences| {
-            let previous = std::mem::replace(&mut membership.members, members);
-            for node in previous.difference(&membership.members) {
-                fences.peers.extend(membership.peer(*node));
+            let previous = std::mem::take(&mut membership.members);
+            for node in previous.difference(&members) {
+                membership.fence(*node, fences);
             }
+            membership.members = members;
         });
     }
 
@@ -75,7 +81,7 @@ impl Log {
     pub fn fence(&self, node: u64) {
         self.handle
             .queue
-            .change_membership(|membership, fences| fences.peers.extend(membership.peer(node)));
+            .change_membership(|membership, fences| membership.fence(node, fences));
     }
 
     /// Records that this node is standalone again.
@@ -93,6 +99,8 @@ pub(super) struct Membership {
     latest: Option<Incarnation>,
     is_member: bool,
     members: BTreeSet<u64>,
+    /// The latest [`REPEATED_FENCES`] peers that this node has fenced, oldest first.
+    fenced: VecDeque<Incarnation>,
 }
 
 impl Membership {
@@ -107,9 +115,25 @@ impl Membership {
         }
     }
 
-    fn peer(&self, node: u64) -> Option<Incarnation> {
-        let me = self.latest?;
-        (node != me.node).then_some(Incarnation { node, ..me })
+    /// Queues the latest fences again.
+    pub(super) fn repeat_fences(&mut self, fences: &mut Fences) {
+        fences.peers.extend(&self.fenced);
+        fences.includes_earlier_groups |= self.is_member;
+    }
+
+    fn fence(&mut self, node: u64, fences: &mut Fences) {
+        let Some(me) = self.latest.filter(|me| me.node != node) else {
+            return;
+        };
+        let peer = Incarnation { node, ..me };
+        fences.peers.insert(peer);
+
+        if !self.fenced.contains(&peer) {
+            self.fenced.push_back(peer);
+        }
+        if self.fenced.len() > REPEATED_FENCES {
+            self.fenced.pop_front();
+        }
     }
 }
 

@@ -8,7 +8,7 @@ use tracing::{error, warn};
 
 use super::batch::{BYTES_PER_COMMIT, Batch, PendingAppends, PendingEvents, ROWS_PER_COMMIT, event_bytes};
 use super::executor::{BatchExecutor, Writes};
-use super::fence::Fences;
+use super::fence::{Fences, Membership};
 use super::queue::Queue;
 use crate::StorageError;
 use crate::db::Db;
@@ -23,11 +23,19 @@ const MAX_BACKOFF: Duration = Duration::from_secs(2);
 pub(super) async fn run(db: Db, queue: Arc<Queue>) {
     let mut writer = Writer {
         executor: BatchExecutor::new(db.clone()),
-        queue,
+        queue: Arc::clone(&queue),
     };
-    while let Some(batch) = writer.queue.next_batch().await {
-        writer.fence_and_write(batch).await;
+    let write_all = async {
+        while let Some(batch) = queue.next_batch().await {
+            writer.fence_and_write(batch).await;
+        }
+    };
+    tokio::select! {
+        biased;
+        () = db.watch_epochs(|| queue.change_membership(Membership::repeat_fences)) => {}
+        () = write_all => {}
     }
+
     // On SQLite, the connection is shared with all other writers and must stay open.
     if db.is_shared() {
         db.close().await;
