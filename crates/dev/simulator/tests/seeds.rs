@@ -106,6 +106,7 @@ mod regressions {
         rejoin_while_log_writer_backs_off: "110128 120587",
         partition_heals_just_before_expulsion: "120109",
         failover_loses_fence: "120466",
+        viewer_moves_during_broadcast: "130152",
     }
 }
 

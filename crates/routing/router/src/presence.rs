@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use protocol::{Jid, Kind, PresenceType, Stanza, StanzaError, ns};
 
-use crate::{PipelinePoint, Router, RoutingState, Session};
+use crate::{PipelinePoint, Router, RoutingState, Session, resync::presence::resend_if_moved};
 
 /// Routes presence to its recipient's sessions, or to the feature that handles its type.
 pub(crate) async fn route_inbound(router: &Arc<Router>, flow: &mut RoutingState<'_>) -> Result<(), StanzaError> {
@@ -66,6 +66,9 @@ async fn deliver_to_sessions(router: &Arc<Router>, flow: &mut RoutingState<'_>, 
         }
         if has_joined {
             router.device_hooks.room_joined(router, session);
+        }
+        if to.is_bare() && !flow.local_only {
+            resend_if_moved(router, session, &flow.stanza);
         }
     }
     Ok(())

@@ -5,13 +5,19 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use protocol::{Jid, Kind, PresenceType, Stanza};
 
 use super::frame::{self, Frame, MAX_JIDS_PER_FRAME};
-use crate::{Account, Forwarder, Router, RoutingState, presence};
+use crate::{Account, Forwarder, Router, RoutingState, presence, resync::presence::resend_if_moved};
 
 impl Router {
     /// Sends presence to many JIDs. Each peer with matching sessions receives one copy along with the recipient list.
     /// Presence for services and remote servers is routed from this node.
     pub async fn broadcast_presence(self: &Arc<Self>, presence: &Stanza, to: impl IntoIterator<Item = Jid> + Send) {
         let to: Vec<Jid> = to.into_iter().collect();
+        // Local delivery can wait for the database, so a session may leave for a peer that has already handled its copy.
+        let mut local_sessions = Vec::new();
+        if !self.cluster_state.is_standalone() {
+            local_sessions.extend(to.iter().flat_map(|jid| self.directory.sessions(jid.bare_str())));
+        }
+
         self.forwarder.send_presence_to_nodes(presence, &to);
         for jid in to {
             let is_account = self.hosts().contains(jid.domain());
@@ -20,6 +26,10 @@ impl Router {
                 true => self.route_locally(presence).await,
                 false => self.route(presence).await,
             }
+        }
+
+        for session in local_sessions {
+            resend_if_moved(self, &session, presence);
         }
     }
 

@@ -22,7 +22,10 @@ use crate::{
     InboxEntry, Replayer, Router, RoutingState, Services, SessionDirectory, SessionTransfers, Tracer,
     correspondents::{self, CorrespondentLog},
     presence,
-    resync::{gaps::is_current, presence::presence_gaps},
+    resync::{
+        gaps::is_current,
+        presence::{gaps_for_presence, presence_gaps},
+    },
     session_directory::Sessions,
 };
 
@@ -449,16 +452,6 @@ async fn route_presence(cx: Context, node: u64, viewers: Sessions, stanza: Stanz
                 .gaps
                 .add(&viewer.jid, viewer.account.id, presence_gaps(from));
         }
-    }
-}
-
-/// Returns the gaps of a session that has missed this presence.
-fn gaps_for_presence(cx: &Context, stanza: &Stanza) -> Vec<Gap> {
-    match &stanza.from {
-        Some(from) if !cx.hosts().contains(from.domain()) => vec![Gap::Presence(from.bare_str().to_owned())],
-        Some(from) if stanza.kind == Kind::Presence(PresenceType::Unavailable) => presence_gaps(from).into(),
-        Some(from) => vec![Gap::Presence(from.to_string())],
-        None => Vec::new(),
     }
 }
 

@@ -6,16 +6,17 @@
 use std::{
     collections::{BTreeSet, HashMap, HashSet},
     mem::take,
+    sync::Arc,
     time::Duration,
 };
 
 use parking_lot::Mutex;
-use protocol::{Jid, PresenceType, Stanza};
+use protocol::{Jid, Kind, PresenceType, Stanza};
 use storage::AccountId;
 use tokio::time::Instant;
 
 use super::Gap;
-use crate::{Context, Session};
+use crate::{Context, Router, Session};
 
 /// Maximum number of viewers tracked per remote session. The others still learn that a visible session was lost.
 const MAX_VIEWERS: usize = 256;
@@ -152,4 +153,22 @@ pub(crate) fn recheck_locally(cx: &Context, session: &Jid, accounts: &HashSet<Ji
 
 pub(crate) fn presence_gaps(session: &Jid) -> [Gap; 2] {
     [Gap::Departure(session.to_string()), Gap::Presence(session.to_string())]
+}
+
+/// Returns the gaps of a session that has missed this presence.
+pub(crate) fn gaps_for_presence(cx: &Context, stanza: &Stanza) -> Vec<Gap> {
+    match &stanza.from {
+        Some(from) if !cx.hosts().contains(from.domain()) => vec![Gap::Presence(from.bare_str().to_owned())],
+        Some(from) if stanza.kind == Kind::Presence(PresenceType::Unavailable) => presence_gaps(from).into(),
+        Some(from) => vec![Gap::Presence(from.to_string())],
+        None => Vec::new(),
+    }
+}
+
+/// Has a session catch up on this presence if it has moved to a peer since the peers were sent their copies.
+pub(crate) fn resend_if_moved(router: &Arc<Router>, session: &Session, presence: &Stanza) {
+    if session.has_moved() {
+        let gaps = gaps_for_presence(&router.context(), presence);
+        router.resync.gaps.add(&session.jid, session.account.id, gaps);
+    }
 }

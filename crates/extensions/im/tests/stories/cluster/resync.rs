@@ -1,11 +1,18 @@
 //! A resync recovers changes whose notifications never reached a peer.
 
-use std::sync::{Arc, Mutex};
+use std::{
+    future::ready,
+    sync::{Arc, Mutex},
+};
 
 use protocol::{Condition, Kind, PresenceType, Stanza, ns, xep::avatar::Avatar};
 use router::{Context, Gap, ResyncHandler, StaleSet, async_trait};
-use storage::{Invalidation, StorageError};
-use testkit::{stanza_errors::send_expecting_error, test_cluster::ClusterHarness, test_router::Client};
+use storage::{Invalidation, ListQuota, StorageError};
+use testkit::{
+    stanza_errors::send_expecting_error,
+    test_cluster::ClusterHarness,
+    test_router::{Client, jid},
+};
 
 async fn resync(cluster: &ClusterHarness, node: u64) {
     let cx = cluster.harness(node).router.context();
@@ -305,6 +312,79 @@ async fn old_node_discards_presence_of_moved_session() {
 }
 
 #[tokio::test]
+async fn session_that_moves_while_presence_waits_for_profile_receives_it() {
+    #[derive(Debug, PartialEq)]
+    enum Delay {
+        BroadcastToEarlierRecipient,
+        BroadcastToViewer,
+        Directed,
+    }
+
+    for delay in [
+        Delay::BroadcastToEarlierRecipient,
+        Delay::BroadcastToViewer,
+        Delay::Directed,
+    ] {
+        let cluster = ClusterHarness::open(2).await;
+        let harness = cluster.harness(1);
+        let router = &harness.router;
+        harness.make_contacts("juliet@localhost", "romeo@localhost").await;
+        let phone = harness.online("juliet@localhost/phone").await;
+        let nurse = harness.online("nurse@localhost/kitchen").await;
+        let romeo = harness.online("romeo@localhost/orchard").await;
+        cluster.settle().await;
+
+        // An unfinished change keeps the account's profile from being reloaded.
+        let slow = if delay == Delay::BroadcastToEarlierRecipient {
+            &nurse
+        } else {
+            &phone
+        };
+        let slow = &slow.session.account;
+        let blocked = [jid("tybalt@localhost")];
+        let quota = ListQuota { items: 1, bytes: 100 };
+        let mut change = Box::pin(slow.block(router.storage(), &blocked, quota));
+        cluster.without_commits(start(&mut change)).await;
+        router.accounts().reload_profile(slow.jid.as_str());
+
+        let presence = Stanza::parse(b"<presence from='romeo@localhost/orchard'><status>new</status></presence>");
+        let presence = Arc::new(presence.expect("valid presence"));
+        romeo.session.set_available(presence.clone(), 0);
+        let juliet = jid("juliet@localhost");
+        let mut delivery = Box::pin(async {
+            match delay {
+                Delay::Directed => router.route(Stanza::clone(&presence).to(juliet)).await,
+                _ => {
+                    router
+                        .broadcast_presence(&presence, [jid("nurse@localhost"), juliet])
+                        .await;
+                }
+            }
+        });
+        start(&mut delivery).await;
+
+        let mut moved = cluster.resume(&phone, 1, 2).await;
+        drop(change);
+        delivery.await;
+        for node in [1, 2] {
+            resync(&cluster, node).await;
+            cluster.settle().await;
+        }
+        let is_new = |stanza: Stanza| stanza.to_xml().contains("<status>new");
+        assert!(std::iter::from_fn(|| moved.next_stanza()).any(is_new), "{delay:?}");
+    }
+}
+
+/// Polls a future once, and expects it to suspend.
+async fn start(future: impl Future) {
+    tokio::select! {
+        biased;
+        _ = future => panic!("the future should suspend"),
+        () = ready(()) => {}
+    }
+}
+
+#[tokio::test]
 async fn stopping_node_hands_over_gaps_of_moved_session() {
     let cluster = ClusterHarness::open(2).await;
     let mut phone = cluster.harness(1).online("juliet@localhost/phone").await;
@@ -444,7 +524,7 @@ async fn initial_presence_interrupted_by_move_is_repeated_once() {
     tokio::select! {
         biased;
         () = cluster.harness(1).router.make_available(&phone.session, presence.clone(), 0) => {}
-        () = std::future::ready(()) => {}
+        () = ready(()) => {}
     }
     phone.session.set_available(presence, 0);
     drop(lock);
