@@ -173,11 +173,12 @@ impl Engine {
                 }
             }
         }
-        for recipient in &recipients {
-            for message in self.messages_for_clients(cx, recipient, notification.node.name(), message) {
-                cx.send(message).await;
-            }
-        }
+
+        // Choose the local clients and notify the peers without suspending, or a client that moves in between misses both.
+        let to_local_clients: Vec<Stanza> = recipients
+            .iter()
+            .flat_map(|recipient| self.messages_for_clients(cx, recipient, notification.node.name(), message))
+            .collect();
         fan_out.recipients += recipients.len();
 
         if !subscribers.contains(&account.jid) {
@@ -188,6 +189,10 @@ impl Engine {
         cx.router()
             .forwarder()
             .send_to_all_nodes(FEATURE_NAME, &recipients, message);
+
+        for message in to_local_clients {
+            cx.send(message).await;
+        }
     }
 
     /// Returns a copy of `message` for each of the account's locally connected clients that is interested in `node`.
