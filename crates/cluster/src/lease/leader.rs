@@ -70,6 +70,8 @@ struct MemberGrants {
     /// A member renews the group lease on behalf of a leader that cannot reach the database, and then cites a grant
     /// that it received beforehand. That grant's issue time is a lower bound for the renewal on the leader's own clock.
     confirmed_grants: VecDeque<(u64, Micros)>,
+    /// Whether the latest grant followed a late confirmation, so that its own must be on time.
+    is_on_probation: bool,
 }
 
 impl MemberGrants {
@@ -80,6 +82,7 @@ impl MemberGrants {
             confirmed_issue_time: NEVER,
             unconfirmed: VecDeque::new(),
             confirmed_grants: VecDeque::new(),
+            is_on_probation: false,
         }
     }
 
@@ -189,7 +192,7 @@ impl Lease {
         if let Some(at) = renewed_at {
             self.apply_renewal(at, now);
         }
-        if is_connected && self.may_grant(from, now) {
+        if is_connected && self.approve_grant(from, now) {
             self.grant(from, request.number, now);
         }
     }
@@ -202,20 +205,30 @@ impl Lease {
         grants.issue_time(request.grant_before_renewal)
     }
 
-    /// Returns whether a member is eligible for a grant. A member that keeps requesting grants but never confirms one
-    /// stops receiving them, so that its lease expires and it can be declared dead.
-    fn may_grant(&self, to: NodeId, now: Micros) -> bool {
-        let Some(leadership) = &self.leadership else {
+    /// Decides whether a member gets a grant. A member that keeps requesting grants but never confirms one stops
+    /// receiving them, so that its lease expires and it can be declared dead.
+    fn approve_grant(&mut self, to: NodeId, now: Micros) -> bool {
+        let Some(leadership) = &mut self.leadership else {
             return false;
         };
-        let Some(grants) = leadership.member_grants.get(&to) else {
+        let Some(grants) = leadership.member_grants.get_mut(&to) else {
             return false;
         };
+        if leadership.marked_dead.contains(&to) {
+            return false;
+        }
+
         let last_confirmation = grants
             .confirmed_issue_time
             .max(grants.joined_at)
             .max(leadership.started_at);
-        now - last_confirmation <= self.settings.confirm_within && !leadership.marked_dead.contains(&to)
+        if now - last_confirmation <= self.settings.confirm_within {
+            grants.is_on_probation = false;
+            return true;
+        }
+
+        // After an interruption, even the latest grant is too old, and the member needs a new one to confirm.
+        grants.unconfirmed.is_empty() && !std::mem::replace(&mut grants.is_on_probation, true)
     }
 
     fn grant(&mut self, to: NodeId, number: u64, now: Micros) {

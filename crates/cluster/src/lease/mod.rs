@@ -16,6 +16,8 @@ mod cluster_row;
 mod connectivity;
 mod deferral;
 mod leader;
+#[cfg(test)]
+mod leader_tests;
 #[allow(clippy::module_inception, reason = "defines the `Lease` state machine")]
 mod lease;
 mod member;

@@ -107,6 +107,7 @@ mod regressions {
         partition_heals_just_before_expulsion: "120109",
         failover_loses_fence: "120466",
         viewer_moves_during_broadcast: "130152",
+        slow_member_outlasts_leader_interruption: "130335",
     }
 }
 
