@@ -29,6 +29,12 @@ async fn node_waiting_to_form_cluster_says_why_and_what_to_do() -> Result<()> {
     let lost = fleet.follower()?;
     let survivor = fleet.leader()?;
     fleet.pause(survivor)?;
+    // A member count of one is not enough, because a fenced follower may list just its paused leader.
+    let has_taken_over = || {
+        ensure!(fleet.leader()? == lost, "the paused node is still the leader");
+        Ok(())
+    };
+    block_in_place(|| until(has_taken_over))?;
     fleet.wait_members(1, TIMEOUT).await?;
     fleet.power_off(lost)?;
     fleet.resume(survivor)?;
