@@ -191,7 +191,20 @@ impl Engine {
             .send_to_all_nodes(FEATURE_NAME, &recipients, message);
 
         for message in to_local_clients {
-            cx.send(message).await;
+            self.send_to_client(cx, notification.node.name(), message).await;
+        }
+    }
+
+    /// Sends one of [`Self::messages_for_clients`], and schedules a resync if another writer's notification may have
+    /// overtaken it while it was waiting.
+    pub(crate) async fn send_to_client(&self, cx: &Context, node: &str, message: Stanza) {
+        let parties = message.from.clone().zip(message.to.clone());
+        cx.send(message).await;
+
+        if let Some((owner, client)) = parties
+            && self.recent_writers.has_changed(&owner, node)
+        {
+            last_items::send_again(cx, &client, Gap::recent_items(cx, Duration::ZERO));
         }
     }
 

@@ -217,7 +217,7 @@ pub(crate) async fn on_peer_message(engine: &Arc<Engine>, cx: &Context, account:
             engine.recent_notifications.record(owner, &node);
             legacy::on_notification(engine, cx, account, stanza).await;
             for message in engine.messages_for_clients(cx, &account.jid, &node, stanza) {
-                cx.send(message).await;
+                engine.send_to_client(cx, &node, message).await;
             }
         }
         (Kind::Presence(_), Some(owner), _) => send_from_owner(engine, cx, owner, &account.jid).await,

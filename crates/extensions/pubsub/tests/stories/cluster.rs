@@ -1,10 +1,14 @@
 //! PubSub in a cluster, where each cluster node notifies its own clients.
 
+use std::{future::poll_fn, task::Poll};
+
 use protocol::{ns, xep::avatar::Avatar};
 use storage::ShownTo;
 use testkit::{
     groups::TestGroup, pep_interests::announce_interests, test_cluster::ClusterHarness, test_router::Client,
+    wire::DEADLINE,
 };
+use tokio::time::timeout;
 
 const MOOD: &str = "http://jabber.org/protocol/mood";
 const JULIET_BARE: &str = "juliet@localhost";
@@ -235,13 +239,74 @@ async fn late_notification_from_former_writer_is_corrected() {
         cluster.heal(2, romeo_node);
         assert!(!has_item_after_resync(&cluster, &mut balcony).await);
 
-        let last = std::iter::from_fn(|| romeo.next_stanza())
-            .map(|stanza| stanza.to_xml())
-            .filter(|xml| xml.contains("<item "))
-            .last()
-            .expect("contact should be notified");
+        let last = last_item(&mut romeo).expect("contact should be notified");
         assert!(last.contains("id='new'"), "node {romeo_node}: {last}");
     }
+}
+
+#[tokio::test]
+async fn notification_delayed_by_another_recipient_is_corrected() {
+    let cluster = ClusterHarness::open(2).await;
+    let router = &cluster.harness(2).router;
+    let mut contacts = Vec::new();
+    // Recipients are notified in any order, so with several of them some almost always follow the slow one.
+    for name in ["nurse", "romeo", "peter", "paris", "tybalt", "mercutio"] {
+        let contact = format!("{name}@localhost");
+        cluster.harness(2).make_contacts(JULIET_BARE, &contact).await;
+        contacts.push(interested_client(&cluster, 2, &format!("{contact}/x"), &[MOOD]).await);
+    }
+    let mut witness_1 = interested_client(&cluster, 1, "romeo@localhost/one", &[MOOD]).await;
+    let mut witness_2 = interested_client(&cluster, 2, "romeo@localhost/two", &[MOOD]).await;
+    let mut balcony = interested_client(&cluster, 2, "juliet@localhost/balcony", &[]).await;
+    resync(&cluster).await;
+
+    // Deliveries to the nurse wait behind an unfinished reload of her profile. SQLite may answer before the first poll.
+    let nurse = contacts[0].session.account.clone();
+    let reload = loop {
+        router.accounts().reload_profile(nurse.jid.as_str());
+        let mut reload = Box::pin(nurse.profile(router.storage()));
+        if poll_fn(|cx| Poll::Ready(reload.as_mut().poll(cx).is_pending())).await {
+            break reload;
+        }
+    };
+
+    let old = publish(JULIET_BARE, MOOD, "old");
+    let overtake = async {
+        wait_for_item(&cluster, &mut witness_1, "old").await;
+        // This login makes node 1 the writer.
+        let mut phone = cluster.harness(1).client("juliet@localhost/phone").await;
+        phone.sends_without_waiting(&publish(JULIET_BARE, MOOD, "new")).await;
+        wait_for_item(&cluster, &mut witness_2, "new").await;
+        let cx = router.context();
+        cx.resync().run(&cx).await.expect("resync failed");
+        drop(reload);
+    };
+    tokio::join!(balcony.sends(&old), overtake);
+
+    resync(&cluster).await;
+    for contact in &mut contacts {
+        let last = last_item(contact).expect("contact should be notified");
+        assert!(last.contains("id='new'"), "{last}");
+    }
+}
+
+/// Delivers frames until the client has received the item, even if other work is stalled.
+async fn wait_for_item(cluster: &ClusterHarness, client: &mut Client, id: &str) {
+    let received = async {
+        while !last_item(client).is_some_and(|xml| xml.contains(&format!("id='{id}'"))) {
+            cluster.deliver_frames().await;
+            tokio::task::yield_now().await;
+        }
+    };
+    timeout(DEADLINE, received).await.expect("the item should arrive");
+}
+
+/// Reads all of the client's stanzas, and returns the latest notification of an item.
+fn last_item(client: &mut Client) -> Option<String> {
+    std::iter::from_fn(|| client.next_stanza())
+        .map(|stanza| stanza.to_xml())
+        .filter(|xml| xml.contains("<item "))
+        .last()
 }
 
 /// A service's PubSub nodes are shared across the cluster.
