@@ -16,7 +16,7 @@ use storage::AccountId;
 use tokio::time::Instant;
 
 use super::Gap;
-use crate::{Context, Router, Session};
+use crate::{Context, Router, Session, presence::is_from_room};
 
 /// Maximum number of viewers tracked per remote session. The others still learn that a visible session was lost.
 const MAX_VIEWERS: usize = 256;
@@ -157,12 +157,16 @@ pub(crate) fn presence_gaps(session: &Jid) -> [Gap; 2] {
 
 /// Returns the gaps of a session that has missed this presence.
 pub(crate) fn gaps_for_presence(cx: &Context, stanza: &Stanza) -> Vec<Gap> {
-    match &stanza.from {
-        Some(from) if !cx.hosts().contains(from.domain()) => vec![Gap::Presence(from.bare_str().to_owned())],
-        Some(from) if stanza.kind == Kind::Presence(PresenceType::Unavailable) => presence_gaps(from).into(),
-        Some(from) => vec![Gap::Presence(from.to_string())],
-        None => Vec::new(),
+    let Some(from) = &stanza.from else { return Vec::new() };
+    let is_local = cx.hosts().contains(from.domain());
+    let current = if is_local { from.as_str() } else { from.bare_str() };
+    let mut gaps = vec![Gap::Presence(current.to_owned())];
+
+    // A probe reports only the resources that are still available. Rooms resend their own occupant lists.
+    if stanza.kind == Kind::Presence(PresenceType::Unavailable) && !is_from_room(stanza) {
+        gaps.push(Gap::Departure(from.to_string()));
     }
+    gaps
 }
 
 /// Has a session catch up on this presence if it has moved to a peer since the peers were sent their copies.

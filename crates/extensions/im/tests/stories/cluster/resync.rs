@@ -375,6 +375,28 @@ async fn session_that_moves_while_presence_waits_for_profile_receives_it() {
     }
 }
 
+#[tokio::test]
+async fn moved_session_learns_that_remote_resource_left() {
+    let cluster = ClusterHarness::open(3).await;
+    let phone = cluster.harness(1).online("juliet@localhost/phone").await;
+    cluster.settle().await;
+
+    cluster.cut(3, 1);
+    let departure = Stanza::presence(PresenceType::Unavailable).from(jid("paris@elsewhere.example/tomb"));
+    let to_juliet = departure.clone().to(jid("juliet@localhost"));
+    cluster.harness(3).router.route(to_juliet).await;
+    let mut moved = cluster.resume(&phone, 1, 2).await;
+    cluster.heal(3, 1);
+    cluster.settle().await;
+    for node in [1, 2] {
+        resync(&cluster, node).await;
+        cluster.settle().await;
+    }
+
+    let is_departure = |stanza: Stanza| stanza.kind == departure.kind && stanza.from == departure.from;
+    assert!(std::iter::from_fn(|| moved.next_stanza()).any(is_departure));
+}
+
 /// Polls a future once, and expects it to suspend.
 async fn start(future: impl Future) {
     tokio::select! {
