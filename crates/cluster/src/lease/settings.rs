@@ -17,8 +17,9 @@ pub struct Settings {
     /// Time from a silent member's last issued grant until it is declared dead. Must exceed `member_lease` by more than
     /// the possible clock drift, and be less than `grant_wait`.
     pub dead_after: Micros,
-    /// A member that confirms no grant for this long stops receiving them, except for one more if it then confirms the
-    /// latest. The sum with `dead_after` must stay below the 6 s failure detection target.
+    /// A member that confirms no grant for this long stops receiving them. The sum with `dead_after` must stay below the
+    /// 6 s failure detection target. A member that then confirms the latest grant after all gets one more, which delays
+    /// its expulsion by up to another `dead_after`.
     pub confirm_within: Micros,
     /// Duration of the group lease after each renewal.
     pub group_lease: Micros,
