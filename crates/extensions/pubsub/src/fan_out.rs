@@ -13,6 +13,7 @@ use router::{Context, Gap};
 
 use crate::{
     call::RequestContext,
+    client_notification::ClientNotification,
     clients::Capabilities,
     engine::Engine,
     interest_changes, last_items,
@@ -32,7 +33,7 @@ pub(crate) const FEATURE_NAME: &str = "pubsub";
 #[derive(Default)]
 pub(crate) struct FanOutResult {
     /// Notifications for the owning account's clients, to be sent after the response to its request.
-    pub(crate) to_own_clients: Vec<Stanza>,
+    pub(crate) to_own_clients: Vec<ClientNotification>,
     /// Number of accounts notified.
     pub(crate) recipients: usize,
     /// Total size of the notifications sent to subscribers.
@@ -168,14 +169,14 @@ impl Engine {
         for (client, capabilities) in remote_clients {
             if recipients.contains(client.bare_str()) {
                 let node = notification.node.name();
-                if let Some(message) = self.message_for_client(cx, &account.jid, client, capabilities, node, message) {
-                    cx.send(message).await;
+                if let Some(copy) = self.message_for_client(cx, &account.jid, client, capabilities, node, message) {
+                    copy.send(cx).await;
                 }
             }
         }
 
         // Choose the local clients and notify the peers without suspending, or a client that moves in between misses both.
-        let to_local_clients: Vec<Stanza> = recipients
+        let to_local_clients: Vec<ClientNotification> = recipients
             .iter()
             .flat_map(|recipient| self.messages_for_clients(cx, recipient, notification.node.name(), message))
             .collect();
@@ -190,21 +191,8 @@ impl Engine {
             .forwarder()
             .send_to_all_nodes(FEATURE_NAME, &recipients, message);
 
-        for message in to_local_clients {
-            self.send_to_client(cx, notification.node.name(), message).await;
-        }
-    }
-
-    /// Sends one of [`Self::messages_for_clients`], and schedules a resync if another writer's notification may have
-    /// overtaken it while it was waiting.
-    pub(crate) async fn send_to_client(&self, cx: &Context, node: &str, message: Stanza) {
-        let parties = message.from.clone().zip(message.to.clone());
-        cx.send(message).await;
-
-        if let Some((owner, client)) = parties
-            && self.recent_writers.has_changed(&owner, node)
-        {
-            last_items::send_again(cx, &client, Gap::recent_items(cx, Duration::ZERO));
+        for notification in to_local_clients {
+            notification.send(cx).await;
         }
     }
 
@@ -215,7 +203,7 @@ impl Engine {
         account: &Jid,
         node: &str,
         message: &Stanza,
-    ) -> Vec<Stanza> {
+    ) -> Vec<ClientNotification> {
         let mut messages = Vec::new();
         for session in cx.local_sessions(account) {
             let presence = session.presence();
@@ -240,7 +228,7 @@ impl Engine {
     /// Returns a copy of `message` for `client` if it is interested in `node`.
     ///
     /// If its interests are not known yet, queries the client on behalf of `from` and sends the message in the
-    /// background. Schedules a resync if the message may be out of order.
+    /// background.
     fn message_for_client(
         self: &Arc<Self>,
         cx: &Context,
@@ -249,24 +237,17 @@ impl Engine {
         capabilities: Capabilities,
         node: &str,
         message: &Stanza,
-    ) -> Option<Stanza> {
-        let may_be_stale = message
-            .from
-            .as_ref()
-            .is_some_and(|owner| self.recent_writers.has_changed(owner, node));
+    ) -> Option<ClientNotification> {
+        let key = RecentNotifications::key(message.from.as_ref()?, node);
         if let Some(interests) = self.clients.interests(&client, &capabilities) {
-            if may_be_stale && interests.contains(node) {
-                last_items::send_again(cx, &client, Gap::recent_items(cx, Duration::ZERO));
-            }
-            return interests.contains(node).then(|| message.clone().to(client));
+            return interests
+                .contains(node)
+                .then(|| ClientNotification::new(self, cx, key, client.clone(), message.clone().to(client)));
         }
+
         let message = message.clone().to(client.clone());
         let permit = self.reserve_notification(&message)?;
         let node = node.to_owned();
-        let key = message
-            .from
-            .as_ref()
-            .map(|owner| RecentNotifications::key(owner, &node));
         let position = self.recent_notifications.position();
         let engine = self.clone();
         self.with_interests(
@@ -281,10 +262,10 @@ impl Engine {
                     return;
                 }
 
-                cx.send(message).await;
-                // A newer notification may have overtaken this one, here or on the session's new node.
-                let has_moved = cx.session_node(&client).is_some_and(|current| current != cx.node());
-                if may_be_stale || has_moved || engine.recent_notifications.includes_since(position, key.as_slice()) {
+                let notification = ClientNotification::new(&engine, &cx, key, client.clone(), message);
+                notification.send(&cx).await;
+                // The owner's lock was not held during the query, so even the same writer may have overtaken this.
+                if engine.recent_notifications.includes_since(position, &[key]) {
                     last_items::send_again(&cx, &client, Gap::recent_items(&cx, Duration::ZERO));
                 }
             },

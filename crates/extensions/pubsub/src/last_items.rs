@@ -216,8 +216,8 @@ pub(crate) async fn on_peer_message(engine: &Arc<Engine>, cx: &Context, account:
         (Kind::Message(_), Some(owner), Some(node)) => {
             engine.recent_notifications.record(owner, &node);
             legacy::on_notification(engine, cx, account, stanza).await;
-            for message in engine.messages_for_clients(cx, &account.jid, &node, stanza) {
-                engine.send_to_client(cx, &node, message).await;
+            for notification in engine.messages_for_clients(cx, &account.jid, &node, stanza) {
+                notification.send(cx).await;
             }
         }
         (Kind::Presence(_), Some(owner), _) => send_from_owner(engine, cx, owner, &account.jid).await,

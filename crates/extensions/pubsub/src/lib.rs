@@ -16,6 +16,7 @@
 
 mod approval;
 mod call;
+mod client_notification;
 mod clients;
 mod deferred_items;
 mod disco;

@@ -124,8 +124,8 @@ impl Pubsub {
         if let Some(owner_notices) = outcome.owner_notices {
             owner_notices.send(ctx).await;
         }
-        for message in fan_out.to_own_clients {
-            request.send(message);
+        for notification in fan_out.to_own_clients {
+            notification.send_after_response(request);
         }
         let requester = &ctx.actor.jid;
         for message in outcome.messages {
@@ -317,8 +317,8 @@ pub(crate) async fn handle_forwarded(
     if let Some(owner_notices) = outcome.owner_notices {
         owner_notices.send(&ctx).await;
     }
-    for message in fan_out.to_own_clients {
-        cx.send(message).await;
+    for notification in fan_out.to_own_clients {
+        notification.send(cx).await;
     }
     for message in outcome.messages {
         fan_out::send(cx, from, message).await;

@@ -195,8 +195,7 @@ impl RecentWriters {
     }
 
     /// Returns whether the PEP node has had several writers within [`REORDER_WINDOW`].
-    pub(crate) fn has_changed(&self, owner: &Jid, node: &str) -> bool {
-        let key = RecentNotifications::key(owner, node);
+    pub(crate) fn has_changed(&self, key: u64) -> bool {
         let other_seen_at = self.0.lock().get(key).and_then(|last| last.other_seen_at);
         other_seen_at.is_some_and(|time| time.elapsed() < REORDER_WINDOW)
     }

@@ -10,8 +10,10 @@ mod client;
 mod patterns;
 
 use std::{
+    future::poll_fn,
     net::{Ipv4Addr, SocketAddr},
     sync::Arc,
+    task::Poll,
 };
 
 use assembly::{Platform, Server, ServerParts};
@@ -303,6 +305,18 @@ impl Harness {
     #[must_use]
     pub fn client_for_session(&self, session: Arc<Session>) -> Client {
         Client::new(self.router.clone(), session, self.cluster.clone())
+    }
+
+    /// Starts a reload of the account's profile, which blocks deliveries to it until the returned guard is dropped.
+    pub async fn stall_deliveries<'a>(&'a self, account: &'a Account) -> impl Sized + 'a {
+        // SQLite may answer before the first poll.
+        loop {
+            self.router.accounts().reload_profile(account.jid.as_str());
+            let mut reload = Box::pin(account.profile(self.router.storage()));
+            if poll_fn(|cx| Poll::Ready(reload.as_mut().poll(cx).is_pending())).await {
+                return reload;
+            }
+        }
     }
 
     /// Sets up a mutual presence subscription between two accounts.

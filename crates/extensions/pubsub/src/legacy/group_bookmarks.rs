@@ -132,7 +132,7 @@ async fn try_update(engine: &Arc<Engine>, cx: &Context, account: &Arc<Account>) 
         .await
         .to_own_clients
     {
-        cx.send(notification).await;
+        notification.send(cx).await;
     }
     Ok(())
 }

@@ -1,7 +1,5 @@
 //! PubSub in a cluster, where each cluster node notifies its own clients.
 
-use std::{future::poll_fn, task::Poll};
-
 use protocol::{ns, xep::avatar::Avatar};
 use storage::ShownTo;
 use testkit::{
@@ -249,7 +247,7 @@ async fn notification_delayed_by_another_recipient_is_corrected() {
     let cluster = ClusterHarness::open(2).await;
     let router = &cluster.harness(2).router;
     let mut contacts = Vec::new();
-    // Recipients are notified in any order, so with several of them some almost always follow the slow one.
+    // Contacts are notified in any order. The publisher's own clients always follow the slow one.
     for name in ["nurse", "romeo", "peter", "paris", "tybalt", "mercutio"] {
         let contact = format!("{name}@localhost");
         cluster.harness(2).make_contacts(JULIET_BARE, &contact).await;
@@ -258,17 +256,11 @@ async fn notification_delayed_by_another_recipient_is_corrected() {
     let mut witness_1 = interested_client(&cluster, 1, "romeo@localhost/one", &[MOOD]).await;
     let mut witness_2 = interested_client(&cluster, 2, "romeo@localhost/two", &[MOOD]).await;
     let mut balcony = interested_client(&cluster, 2, "juliet@localhost/balcony", &[]).await;
+    let mut laptop = interested_client(&cluster, 2, "juliet@localhost/laptop", &[MOOD]).await;
     resync(&cluster).await;
 
-    // Deliveries to the nurse wait behind an unfinished reload of her profile. SQLite may answer before the first poll.
     let nurse = contacts[0].session.account.clone();
-    let reload = loop {
-        router.accounts().reload_profile(nurse.jid.as_str());
-        let mut reload = Box::pin(nurse.profile(router.storage()));
-        if poll_fn(|cx| Poll::Ready(reload.as_mut().poll(cx).is_pending())).await {
-            break reload;
-        }
-    };
+    let reload = cluster.harness(2).stall_deliveries(&nurse).await;
 
     let old = publish(JULIET_BARE, MOOD, "old");
     let overtake = async {
@@ -284,8 +276,8 @@ async fn notification_delayed_by_another_recipient_is_corrected() {
     tokio::join!(balcony.sends(&old), overtake);
 
     resync(&cluster).await;
-    for contact in &mut contacts {
-        let last = last_item(contact).expect("contact should be notified");
+    for client in contacts.iter_mut().chain([&mut laptop]) {
+        let last = last_item(client).expect("client should be notified");
         assert!(last.contains("id='new'"), "{last}");
     }
 }
