@@ -32,7 +32,7 @@ use crate::{
     notification::{Notification, Recipients},
     record::{Record, keep_recent},
     session_id::SessionId,
-    wire::{self, Delivery, MoveCause, Payload, Report, SessionMove},
+    wire::{self, Delivery, MoveCause, Payload, Report, SessionMove, SessionRecord},
 };
 
 /// State of a takeover in progress.
@@ -214,35 +214,7 @@ impl Room {
             && !self.last_request_numbers.contains_key(&node)
             && !self.lagging_nodes.contains(&node)
         {
-            let before = self.state.clone();
-            for session in record.sessions.values() {
-                if !session.is_present && !is_remote(&self.cx, &session.jid) {
-                    continue;
-                }
-                if !session.is_detached {
-                    if !self.demotions.is_outdated(session) {
-                        add_session(&mut self.state, node, session, &self.shared.hmac_key);
-                    }
-                    // Only this node's record describes a renumbered session.
-                    if !self.renumbered_sessions.contains(&session.jid)
-                        && !self.is_held_by_other(&session.jid, session.id)
-                        && self.durable_occupants.mark_adopted(&session.jid)
-                    {
-                        let occupants = Arc::make_mut(&mut self.state.occupants);
-                        occupants.set_node(&session.jid, node);
-                        occupants.set_session_id(&session.jid, session.id);
-                    }
-                } else if self.durable_occupants.is_detached(&session.jid) {
-                    self.durable_occupants.detach(&session.jid, RECOVERY_TIMEOUT);
-                }
-                self.check_for_rival(node, session);
-            }
-            self.rival_sessions
-                .retain(|session, _| self.state.occupants.by_session(session).is_some());
-            // The node's record must not advance before it has been sent what it missed.
-            self.lagging_nodes.push(node);
-            let notifications = announce_new_occupants(&before, &self.state);
-            self.publish(&before, self.cx.storage().log().next_id(), notifications, &[], &[]);
+            self.readmit_sessions(node, &record);
         }
         if node == self.cx.node() {
             for session in std::mem::take(&mut self.renumbered_sessions) {
@@ -253,6 +225,54 @@ impl Room {
         }
         self.synchronize(node, &record, &older_messages);
         self.remove_unadopted_sessions().await;
+    }
+
+    /// Restores the sessions of a node that has returned: adds those that were removed, and reattaches the detached.
+    fn readmit_sessions(&mut self, node: u64, record: &Record) {
+        let sessions: Vec<&SessionRecord> = record
+            .sessions
+            .values()
+            .filter(|session| session.is_present || is_remote(&self.cx, &session.jid))
+            .collect();
+        // The node's record must not advance before it has been sent what it missed.
+        self.lagging_nodes.push(node);
+
+        // Announce the occupants before reattaching anyone. A detached session that has resumed elsewhere saw them
+        // leave, which `record` does not show, so the same relay has to tell it that they are back.
+        let before = self.state.clone();
+        for session in &sessions {
+            if !session.is_detached && !self.demotions.is_outdated(session) {
+                add_session(&mut self.state, node, session, &self.shared.hmac_key);
+            }
+        }
+        let notifications = announce_new_occupants(&before, &self.state);
+        self.publish(&before, self.cx.storage().log().next_id(), notifications, &[], &[]);
+
+        let before = self.state.clone();
+        for session in sessions {
+            if !session.is_detached {
+                self.reattach(node, session);
+            } else if self.durable_occupants.is_detached(&session.jid) {
+                self.durable_occupants.detach(&session.jid, RECOVERY_TIMEOUT);
+            }
+            self.check_for_rival(node, session);
+        }
+        self.rival_sessions
+            .retain(|session, _| self.state.occupants.by_session(session).is_some());
+        self.publish(&before, self.cx.storage().log().next_id(), Vec::new(), &[], &[]);
+    }
+
+    /// Routes a detached session through `node` again, whose record describes what it has seen.
+    fn reattach(&mut self, node: u64, session: &SessionRecord) {
+        // Only this node's record describes a renumbered session.
+        if !self.renumbered_sessions.contains(&session.jid)
+            && !self.is_held_by_other(&session.jid, session.id)
+            && self.durable_occupants.mark_adopted(&session.jid)
+        {
+            let occupants = Arc::make_mut(&mut self.state.occupants);
+            occupants.set_node(&session.jid, node);
+            occupants.set_session_id(&session.jid, session.id);
+        }
     }
 
     pub(super) fn is_alive(&self, node: u64) -> bool {

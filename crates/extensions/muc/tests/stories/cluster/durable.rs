@@ -14,6 +14,7 @@ use testkit::{
     test_cluster::ClusterHarness,
     test_rooms::{accept_defaults, join},
     test_router::Client,
+    wire::DEADLINE,
 };
 use tokio::time::{self, sleep, timeout};
 
@@ -115,6 +116,44 @@ async fn make_durable(cluster: &ClusterHarness, rooms: &Rooms, node: u64, client
     RoomsFeature::new(rooms).session_persisted(&cx, &client.session).await;
     cluster.settle().await;
     wait_for_rows(cluster, |rows| rows.contains(&client.session.jid.as_str())).await;
+}
+
+#[tokio::test]
+async fn session_that_resumes_while_its_node_rejoins_sees_occupants_return() {
+    let Coven {
+        cluster,
+        rooms,
+        alice,
+        mut bob,
+        mut carol,
+    } = Coven::open().await;
+    let _dave = join_on_node(&cluster, 3, "dave").await;
+    make_durable(&cluster, &rooms[2], 3, &carol).await;
+    bob.skips();
+    carol.skips();
+
+    // Node 1's relay stalls on Dave's removal, which reaches Alice before Carol. The report and the move queue behind it.
+    let stall = cluster.harness(1).stall_deliveries(&alice.session.account).await;
+    cluster.expel(3).await;
+    let removal = async {
+        while bob.next_stanza().is_none() {
+            cluster.deliver_frames().await;
+            tokio::task::yield_now().await;
+        }
+    };
+    timeout(DEADLINE, removal).await.unwrap();
+    cluster.join_router(4, &cluster.harness(3).router).await;
+    cluster.harness(3).router.settled().await;
+    cluster.deliver_frames().await;
+    let mut moved = cluster.resume_unsettled(&carol, 3, 1).await;
+    drop(stall);
+    cluster.settle().await;
+
+    let seen: Vec<String> = std::iter::from_fn(|| moved.next_stanza())
+        .map(|stanza| summary(&stanza))
+        .filter(|summary| summary.starts_with("dave"))
+        .collect();
+    assert_eq!(seen, ["dave unavailable 333", "dave available"]);
 }
 
 #[tokio::test]
