@@ -327,6 +327,7 @@ impl Room {
         ) {
             self.flush_pending().await;
         }
+        self.trace_event(&event);
 
         match event {
             RoomEvent::Packet { node, payload } => match payload {
@@ -371,6 +372,40 @@ impl Room {
         }
         self.trim_history();
         self.record_occupants();
+    }
+
+    /// Logs the events that decide where sessions are routed, without message contents.
+    fn trace_event(&self, event: &RoomEvent) {
+        let RoomEvent::Packet { node, payload } = event else {
+            return;
+        };
+        let room = &self.state.jid;
+        match payload {
+            Payload::Request(request) => {
+                let stanza = &request.stanza;
+                let Some(sender) = &stanza.from else { return };
+                tracing::trace!(
+                    target: "muc", %room, node, %sender, kind = ?stanza.kind,
+                    routed_via = self.state.occupants.session_node(sender),
+                    is_detached = self.durable_occupants.is_detached(sender),
+                    rivals = ?self.rival_sessions.get(sender),
+                    "handling request"
+                );
+            }
+            Payload::Report(report) => {
+                for session in &report.delta.sessions {
+                    tracing::trace!(
+                        target: "muc", %room, node, session = %session.jid,
+                        reported_present = session.is_present,
+                        reported_detached = session.is_detached,
+                        routed_via = self.state.occupants.session_node(&session.jid),
+                        is_detached = self.durable_occupants.is_detached(&session.jid),
+                        "handling report"
+                    );
+                }
+            }
+            _ => {}
+        }
     }
 
     /// Records the current occupants for administrators and for the next owner node.
