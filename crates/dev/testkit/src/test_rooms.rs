@@ -234,6 +234,12 @@ impl Feature for RoomFeature {
         }
     }
 
+    fn session_yielded(&self, cx: &Context, session: &Session) {
+        if let Some(feature) = self.0.get() {
+            feature.session_yielded(cx, session);
+        }
+    }
+
     async fn session_moved(&self, cx: &Context, session: &Arc<Session>) {
         if let Some(rooms) = self.0.get() {
             rooms.session_moved(cx, session).await;

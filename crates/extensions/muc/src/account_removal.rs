@@ -58,6 +58,10 @@ impl Feature for RoomsFeature {
         self.0.announce_persisted(cx, session).await;
     }
 
+    fn session_yielded(&self, cx: &Context, session: &Session) {
+        self.0.announce_yield(cx, session);
+    }
+
     async fn session_moved(&self, cx: &Context, session: &Arc<Session>) {
         self.0.announce_arrival(cx, session).await;
     }

@@ -726,6 +726,10 @@ impl Relay {
                     continue;
                 }
                 self.backpressure.wait_for(&self.cx, &recipient).await;
+                // The session may have ended during the wait.
+                if self.ended_sessions.withholds(&recipient, stanza) {
+                    continue;
+                }
                 if *is_check_due
                     && self.record.sessions.contains_key(&recipient)
                     && slow_readers::is_slow(&self.cx, &recipient)

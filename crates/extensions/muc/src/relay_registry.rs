@@ -7,7 +7,7 @@ use std::{collections::HashMap, sync::Arc};
 
 use parking_lot::Mutex;
 use protocol::{Jid, Stanza};
-use router::{AckGuard, Context, MessageIdentity, RoutingState, WorkGuard};
+use router::{AckGuard, Context, MessageIdentity, RoutingState, Session, WorkGuard};
 use storage::GroupAffiliations;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
@@ -144,6 +144,19 @@ impl Relays {
         let entry = get_or_start(&mut relays, cx, shared, room);
         incoming.departure_guard = ended.map(|session| entry.ended_sessions.add(session));
         entry.send(cx, RelayEvent::Stanza(incoming));
+    }
+
+    /// Sends an ending session's last stanza to the room's relay, if there is one. The session's room traffic is withheld
+    /// from now until the room acks the stanza.
+    pub(crate) fn notify_session_end(&self, cx: &Context, room: &Jid, session: &Session, stanza: Stanza) {
+        if let Some(entry) = self.0.lock().get(room) {
+            let incoming = ClientStanza {
+                departure_guard: Some(entry.ended_sessions.add(&session.jid)),
+                session_id: Some(SessionId::of(session)),
+                ..ClientStanza::internal(stanza)
+            };
+            entry.send(cx, RelayEvent::Stanza(incoming));
+        }
     }
 
     /// Returns a room's queue, or `None` if it has no relay on this node.

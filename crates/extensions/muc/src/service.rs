@@ -316,6 +316,10 @@ impl Rooms {
         &self.0.shared.counts
     }
 
+    pub(crate) fn relays(&self) -> &Relays {
+        &self.0.shared.relays
+    }
+
     /// Returns whether `domain` is one of this server's MUC domains.
     pub(crate) fn has_domain(&self, domain: &str) -> bool {
         self.0.domains.lock().contains_key(domain)

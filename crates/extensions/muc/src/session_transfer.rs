@@ -54,6 +54,7 @@ const OCCUPANT_MARKER: &str = "occupant";
 const JOINING_MARKER: &str = "joining";
 const BOUND_MARKER: &str = "bound";
 const DEPARTURE_MARKER: &str = "departing";
+const YIELD_MARKER: &str = "yielded";
 
 impl Rooms {
     /// Notifies a session's rooms that it has been stored in the database and now [survives its node](crate::durable_occupancy).
@@ -61,6 +62,15 @@ impl Rooms {
         let payload = Element::new(PERSISTED_MARKER, NS);
         for room in self.joined_rooms(session) {
             cx.send(session_arrival(session, room).child(&payload)).await;
+        }
+    }
+
+    /// Notifies a session's rooms that it is giving way to its copy on a peer. The copy has the same [`SessionId`] but
+    /// its own position, so the relays must not forward to it as if the session had moved.
+    pub(crate) fn announce_yield(&self, cx: &Context, session: &Session) {
+        for room in self.joined_rooms(session) {
+            let notice = arrival(&session.jid, room.clone()).child(&Element::new(YIELD_MARKER, NS));
+            self.relays().notify_session_end(cx, &room, session, notice);
         }
     }
 
@@ -145,6 +155,11 @@ pub(crate) fn departure(session: &Jid, room: &Jid) -> Stanza {
 /// Returns whether `stanza` is a [`departure`].
 pub(crate) fn is_departure(stanza: &Stanza) -> bool {
     is_arrival(stanza) && stanza.has(DEPARTURE_MARKER, NS)
+}
+
+/// Returns whether `stanza` [announces](Rooms::announce_yield) that its sender has given way to a copy.
+pub(crate) fn is_yield(stanza: &Stanza) -> bool {
+    is_arrival(stanza) && stanza.has(YIELD_MARKER, NS)
 }
 
 /// Tells a session's next relay that this one has delivered everything, by the same route as those stanzas.

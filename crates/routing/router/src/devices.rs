@@ -99,7 +99,8 @@ pub trait DeviceHooks: Any + Send + Sync {
     async fn session_offered(&self, router: &Arc<Router>, transferred: TransferredSession) -> bool;
 
     /// Called when this node rejoins the cluster and finds that `other` holds the session's full JID. If `other` is the
-    /// same session, which a peer restored from the database in the meantime, closes the local one and returns `true`.
+    /// same session, which a peer restored from the database in the meantime, returns `true`. The caller then closes the
+    /// local one, which ends silently.
     fn yield_to_adopted(&self, session: &Session, other: &SessionEntry) -> bool;
 
     /// Called when sessions were lost with their node, before their unacknowledged messages are offered to other

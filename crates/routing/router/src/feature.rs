@@ -116,6 +116,10 @@ pub trait Feature: Any + Send + Sync {
     /// Called after this node has joined a cluster and published the session to its peers.
     async fn session_joined_cluster(&self, _cx: &Context, _session: &Arc<Session>) {}
 
+    /// Called when this node has rejoined a cluster and is about to end the session silently, because a peer has a copy
+    /// that was restored from the database. Unlike after a move, that copy lacks whatever was delivered here.
+    fn session_yielded(&self, _cx: &Context, _session: &Session) {}
+
     /// Called when a session moves to this node through stream resumption. Some peers may not have seen the move yet.
     async fn session_moved(&self, _cx: &Context, _session: &Arc<Session>) {}
 

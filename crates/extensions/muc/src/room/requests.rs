@@ -22,7 +22,7 @@ use crate::{
     rate_limits::{Traffic, TrafficClass},
     request::{IqRequest, MessageRequest, PresenceRequest, Request},
     room_request::{Output, RoomRequest},
-    session_transfer::{expected_nick, is_arrival, is_departure, marks_persisted},
+    session_transfer::{expected_nick, is_arrival, is_departure, is_yield, marks_persisted},
     trust_level::TrustLevel,
     unloaded::is_join,
     wire::{self, MoveCause},
@@ -63,6 +63,10 @@ impl Room {
         // module.
         if is_departure(stanza) {
             self.adopt_remote_session(&sender, node);
+            return self.send_ack(node, request_id.number);
+        }
+        if is_yield(stanza) {
+            self.on_session_yielded(&sender, node, request.session_id).await;
             return self.send_ack(node, request_id.number);
         }
         if self.update_place(&sender, node, &request).await {

@@ -6,7 +6,8 @@
 //!
 //! The room adopts one of the sessions. The others are *rivals*, which believe that they are in the room but have not
 //! been caught up. The router then ends all sessions but one, in any order. A copy that was restored from the database
-//! may end without a departure. It shares the original's [`SessionId`], so rivals are tracked by node.
+//! shares the original's [`SessionId`], so rivals are tracked by node. Whichever of the two ends only *yields*, without
+//! leaving the room.
 //!
 //! Only the current owner knows the rivals, so their relays mark their requests for the next one, and keep a
 //! [timeout](crate::dropped_sessions) as a fallback.
@@ -87,6 +88,17 @@ impl Room {
                 .is_none_or(|recorded_node| recorded_node == node)
         {
             rivals.remove(&node);
+        }
+    }
+
+    /// Handles a session on `node` that has given way to a copy elsewhere. If the room was serving it, the copy has a gap.
+    pub(super) async fn on_session_yielded(&mut self, session: &Jid, node: u64, id: Option<SessionId>) {
+        if self.state.occupants.session_node(session) != Some(node) || self.is_held_by_other(session, id) {
+            return;
+        }
+        if !self.end_contested_session(session, node, id).await {
+            // The copy's node has yet to report its position, or the copy has yet to join.
+            self.durable_occupants.detach(session, RECOVERY_TIMEOUT);
         }
     }
 

@@ -22,7 +22,7 @@ use std::{
 
 use futures_util::{StreamExt, stream};
 use jiff::Timestamp;
-use protocol::{Condition, Jid, StreamCondition, StreamError};
+use protocol::{Condition, Jid};
 use router::{Account, Router, Session, SessionEntry, TransferredSession};
 use storage::{Clock, NodeStatus, PersistedSession, RegisteredNode, StorageError, SystemClock, WakeProgress};
 use tokio::{
@@ -334,15 +334,13 @@ impl Hibernator {
         true
     }
 
-    /// Silently ends a session that a peer adopted while this node was partitioned. Returns `false` if `other` is
-    /// instead a new session with the same full JID.
+    /// Marks a session that a peer adopted while this node was partitioned, so that it ends silently. Returns `false` if
+    /// `other` is instead a new session with the same full JID.
     pub(crate) fn yield_to_adopted(&self, session: &Session, other: &SessionEntry) -> bool {
         let is_recorded = hibernation_state(session).lock().is_recorded;
         let is_adopted = is_recorded && other.bound_at == session.client.bound_at;
         if is_adopted {
             hibernation_state(session).lock().end_reason = EndReason::AdoptedElsewhere;
-            let text = "this node lost contact with its cluster";
-            session.close(StreamError::with_text(StreamCondition::SystemShutdown, text));
         }
         is_adopted
     }

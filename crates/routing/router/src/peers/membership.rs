@@ -49,6 +49,8 @@ enum PublishResult {
     Published,
     /// Another session holds the full JID.
     Displaced,
+    /// A peer has a copy of the session, which takes its place.
+    Yielded,
     /// This node has left or rejoined in the meantime.
     Superseded,
 }
@@ -193,6 +195,14 @@ impl Router {
                         for feature in self.features().iter() {
                             feature.session_joined_cluster(&cx, &session).await;
                         }
+                    }
+                    PublishResult::Yielded => {
+                        let cx = self.context();
+                        for feature in self.features().iter() {
+                            feature.session_yielded(&cx, &session);
+                        }
+                        let text = "this node lost contact with its cluster";
+                        session.close(StreamError::with_text(StreamCondition::SystemShutdown, text));
                     }
                     PublishResult::Displaced => session.close(displaced_error()),
                     PublishResult::Superseded => {}
@@ -351,7 +361,7 @@ impl Membership {
                     return PublishResult::Published;
                 }
                 Err(PublishError::Taken(other)) if self.device_hooks.yield_to_adopted(session, &other) => {
-                    return PublishResult::Displaced;
+                    return PublishResult::Yielded;
                 }
                 Err(PublishError::Taken(other)) if may_displace(&entry, &other, is_up_to_date) => {
                     attempts += 1;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use protocol::Stanza;
 use push::Devices;
-use router::Hibernation as _;
+use router::{Hibernation as _, Service as _};
 use storage::{HeartbeatState, HibernationChange, NodeRegistration, NodeStatus, PersistedSession};
 use testkit::{
     test_cluster::ClusterHarness,
@@ -17,6 +17,7 @@ use testkit::{
 };
 use tokio::time::{sleep, timeout};
 
+const ROOM: &str = "coven@conference.localhost";
 const ENABLE: &str = "<iq type='set' id='e'><enable xmlns='urn:xmpp:push:0' jid='push.example' node='n'/></iq>";
 
 #[tokio::test]
@@ -73,7 +74,6 @@ async fn stalled_scan_leaves_records_of_rejoined_node_alone() {
 
 #[tokio::test]
 async fn adopted_session_accepts_room_messages_if_its_record_predates_the_join_confirmation() {
-    const ROOM: &str = "coven@conference.localhost";
     let cluster = ClusterHarness::open(3).await;
     let _rooms = cluster.serve_rooms(muc::Settings::default()).await;
     let mut romeo = cluster.harness(1).online("romeo@localhost/phone").await;
@@ -105,6 +105,70 @@ async fn adopted_session_accepts_room_messages_if_its_record_predates_the_join_c
     );
     let message = Stanza::parse(xml.as_bytes()).unwrap();
     assert!(router.device_hooks().should_deliver(&adopted, &message));
+}
+
+#[tokio::test]
+async fn session_that_outlives_its_copy_is_told_to_rejoin_before_any_newer_room_message() {
+    let cluster = ClusterHarness::open(3).await;
+    let rooms = cluster.serve_rooms(muc::Settings::default()).await;
+    let mut romeo = cluster.harness(1).online("romeo@localhost/phone").await;
+    romeo.sends(&join(&format!("{ROOM}/romeo"))).await;
+    cluster.settle().await;
+    romeo.sends(&accept_defaults(ROOM)).await;
+    let mut say = async |body: &str| {
+        let message = format!("<message type='groupchat' to='{ROOM}'><body>{body}</body></message>");
+        romeo.sends(&message).await;
+        cluster.settle().await;
+    };
+
+    // The harness binds all sessions at the same time, which makes the second one a copy of the first.
+    let mut original = cluster.harness(3).online("juliet@localhost/phone").await;
+    original.sends(&join(&format!("{ROOM}/juliet"))).await;
+    cluster.settle().await;
+    cluster.expel(3).await;
+    let copy = stored_occupant(&cluster, 2).await;
+    say("missed").await;
+    cluster.expel(2).await;
+    cluster.settle().await;
+    original.skips();
+
+    // The copy's node reports to the room first, but the original's node is the first to publish its session.
+    cluster.fail_session_publications(4, u32::MAX);
+    let router = &cluster.harness(2).router;
+    let overtake = Box::pin(async {
+        let cx = router.context();
+        until(|| cx.node() == 4 && cx.is_active()).await;
+        rooms[1].nodes_changed(&cx).await;
+        cluster.settle().await;
+        cluster.join_router(5, &cluster.harness(3).router).await;
+        cluster.settle().await;
+        cluster.fail_session_publications(4, 0);
+    });
+    tokio::join!(cluster.join_router(4, router), overtake);
+    copy.leaves().await;
+    say("newer").await;
+
+    let received: Vec<String> = std::iter::from_fn(|| original.next_stanza())
+        .map(|stanza| stanza.to_xml())
+        .collect();
+    let is_removal = |xml: &&String| xml.contains("code='110'") && xml.contains("code='333'");
+    assert!(!received.iter().any(|xml| xml.contains("newer")), "{received:#?}");
+    assert_eq!(received.iter().filter(is_removal).count(), 1, "{received:#?}");
+}
+
+/// Joins the room with a session that is stored in the database.
+async fn stored_occupant(cluster: &ClusterHarness, node: u64) -> Client {
+    cluster.settle().await;
+    let mut phone = cluster.harness(node).online("juliet@localhost/phone").await;
+    phone.sends(ENABLE).await;
+    phone.sends(&join(&format!("{ROOM}/juliet"))).await;
+    cluster.settle().await;
+
+    let router = &cluster.harness(node).router;
+    Devices::from_router(router).set_resumable(router, &phone.session, "stream", 3600);
+    Devices::from_router(router).flush_records(router).await;
+    cluster.settle().await;
+    phone
 }
 
 /// Returns a record that a scan can delete, but not restore.
