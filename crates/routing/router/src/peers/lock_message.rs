@@ -207,8 +207,9 @@ impl Replayer {
             }
         };
 
-        // The rows must not overtake carbons and delivered messages that the session has missed.
-        if !locks.rows.is_empty() && router.sequencer.may_have_gap(router, session) {
+        // The rows must not overtake carbons and delivered messages that the session has missed. This includes those
+        // that are not locked, because reaching a row releases the held messages up to it.
+        if !rows.is_empty() && router.sequencer.may_have_gap(router, session) {
             self.schedule_replay(router, account, RETRY_DELAY);
             return Err(LockError::RetryLater(FlushStatus::Unknown));
         }

@@ -123,6 +123,44 @@ async fn gap_is_filled_before_newer_messages() {
 }
 
 #[tokio::test]
+async fn replay_in_progress_does_not_release_messages_held_for_a_gap() {
+    let cluster = ClusterHarness::open(3).await;
+    pin_sequencer(&cluster, 3).await;
+    let mut desk = device(&cluster, 1, "desk").await;
+    let mut phone = device(&cluster, 2, "phone").await;
+    let mut romeo = romeo(&cluster).await;
+    let mut nurse = cluster.harness(2).online("nurse@localhost/kitchen").await;
+    cluster.harness(2).account("peter@localhost").await;
+    cluster.settle().await;
+    cluster.cut(3, 2);
+    desk.sends(&chat(ROMEO, 1)).await;
+    cluster.settle().await;
+
+    // The replay waits for a queued write before it reads, and is then not polled until the gap has opened.
+    let cx = cluster.harness(2).router.context();
+    let account = phone.session.account.clone();
+    let mut replay = Box::pin(cx.trigger_replay(&account));
+    let start = async {
+        nurse.sends_without_waiting(&chat("peter@localhost", 0)).await;
+        assert!(timeout(SETTLE_TIMEOUT, &mut replay).await.is_err());
+    };
+    cluster.without_commits(start).await;
+
+    cluster.kill(3).await;
+    romeo.sends_without_waiting(&chat(JULIET, 2)).await;
+    let commit = async {
+        while count_archived(&cluster).await < 2 {
+            let _ = timeout(SETTLE_TIMEOUT, cluster.settle()).await;
+        }
+    };
+    timeout(DEADLINE, commit).await.expect("the message should be stored");
+    cluster.deliver_frames().await;
+
+    replay.await;
+    assert_eq!(wait_for_messages(&cluster, &mut phone, 2).await, ["1", "2"]);
+}
+
+#[tokio::test]
 async fn gap_is_filled_in_order_if_the_session_moves_meanwhile() {
     let cluster = ClusterHarness::open(4).await;
     pin_sequencer(&cluster, 3).await;
