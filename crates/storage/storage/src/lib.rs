@@ -178,7 +178,7 @@ pub use log::{
     LogUsage, PageEnd, Provenance, QueueUsage, RESEND_WINDOW, SearchTerms, StoredMessage, TextExtractor,
     WriteConditions,
 };
-pub use log_id::{LogClock, LogId, ParseLogIdError};
+pub use log_id::{ClockSample, LogClock, LogId, ParseLogIdError};
 pub use login_timeout::with_login_timeout;
 pub use logins::{Login, LoginQuery, LoginResponse, LoginWithTokens, QueryPeers};
 pub use lookalikes::skeleton;

@@ -118,6 +118,9 @@ impl FromStr for LogId {
     }
 }
 
+/// Largest forward step of the clock that IDs follow despite [`LogClock::limit_to`]. Covers drift between two samples.
+const STEP_TOLERANCE_MICROS: i64 = 100_000;
+
 /// Generates [`LogId`]s for one node.
 pub struct LogClock {
     clock: Arc<dyn Clock>,
@@ -126,6 +129,18 @@ pub struct LogClock {
     node: AtomicI64,
     /// Microseconds by which IDs run ahead of the clock since the last correction.
     offset: AtomicI64,
+    /// Upper bound on the clock's lead over the monotonic clock, in microseconds. See [`LogClock::limit_to`].
+    max_lead: AtomicI64,
+}
+
+/// Where a node's clock stands, regardless of the limit that holds its IDs back.
+#[derive(Debug, Clone, Copy)]
+pub struct ClockSample {
+    /// The ID that the node would have generated without the limit.
+    pub id: LogId,
+    /// Whether the clock has stepped forward past the limit.
+    pub has_stepped: bool,
+    lead: i64,
 }
 
 impl LogClock {
@@ -135,6 +150,7 @@ impl LogClock {
             clock,
             last: AtomicI64::new(0),
             offset: AtomicI64::new(0),
+            max_lead: AtomicI64::new(i64::MAX),
             node: AtomicI64::new(i64::from(node) & NODE_MASK),
         }
     }
@@ -146,7 +162,7 @@ impl LogClock {
 
     /// Generates an ID greater than any previously generated or observed.
     pub fn next_id(&self) -> LogId {
-        let now = self.clock.now().as_microsecond() + self.offset.load(Ordering::Acquire) - EPOCH_MICROS;
+        let now = self.limited_now() + self.offset.load(Ordering::Acquire) - EPOCH_MICROS;
         let mut last = self.last.load(Ordering::Relaxed);
         loop {
             let micros = now.max(last + 1);
@@ -158,6 +174,33 @@ impl LogClock {
                 Err(other) => last = other,
             }
         }
+    }
+
+    fn limited_now(&self) -> i64 {
+        let now = self.clock.now().as_microsecond();
+        match self.max_lead.load(Ordering::Acquire) {
+            i64::MAX => now,
+            max_lead => (self.clock.monotonic_micros()).map_or(now, |monotonic| now.min(monotonic + max_lead)),
+        }
+    }
+
+    /// Samples the clock. Returns `None` if it is simulated, and so has no monotonic clock to compare with.
+    pub fn sample(&self) -> Option<ClockSample> {
+        let now = self.clock.now().as_microsecond();
+        let lead = now - self.clock.monotonic_micros()?;
+        let id = LogId::first_at_tick(now + self.offset.load(Ordering::Acquire));
+        Some(ClockSample {
+            id: id.max(self.next_id()),
+            has_stepped: lead > self.max_lead.load(Ordering::Acquire),
+            lead,
+        })
+    }
+
+    /// Makes IDs ignore any forward step of the clock after `sample`, and advance with the monotonic clock instead.
+    /// `None` lifts the limit.
+    pub fn limit_to(&self, sample: Option<ClockSample>) {
+        let max_lead = sample.map_or(i64::MAX, |sample| sample.lead + STEP_TOLERANCE_MICROS);
+        self.max_lead.store(max_lead, Ordering::Release);
     }
 
     /// Advances the clock past an ID from a peer, so that all subsequent IDs are greater.
@@ -190,6 +233,41 @@ mod tests {
 
     fn clock_at(micros: i64) -> Arc<ManualClock> {
         Arc::new(ManualClock(AtomicI64::new(EPOCH_MICROS + micros)))
+    }
+
+    /// A wall clock whose monotonic clock stands still.
+    struct SteppedClock(Arc<ManualClock>);
+
+    impl Clock for SteppedClock {
+        fn now(&self) -> Timestamp {
+            self.0.now()
+        }
+
+        fn monotonic_micros(&self) -> Option<i64> {
+            Some(7)
+        }
+    }
+
+    #[test]
+    fn limited_ids_follow_a_forward_step_only_once_it_is_accepted() {
+        let time = clock_at(0);
+        let ids = LogClock::new(Arc::new(SteppedClock(time.clone())), 0);
+        ids.limit_to(ids.sample());
+        assert!(!ids.sample().unwrap().has_stepped);
+
+        let stepped = EPOCH_MICROS + 5_000_000;
+        time.0.store(stepped, Ordering::Relaxed);
+        assert_eq!(ids.next_id().tick(), EPOCH_MICROS + STEP_TOLERANCE_MICROS);
+        let sample = ids.sample().unwrap();
+        assert!(sample.has_stepped);
+        assert_eq!(sample.id.tick(), stepped);
+
+        ids.limit_to(Some(sample));
+        assert_eq!(ids.next_id().tick(), stepped);
+
+        ids.limit_to(None);
+        time.0.store(2 * stepped - EPOCH_MICROS, Ordering::Relaxed);
+        assert_eq!(ids.next_id().tick(), 2 * stepped - EPOCH_MICROS);
     }
 
     #[test]

@@ -224,6 +224,7 @@ base::rpc::requests! {
     "router.take-gaps": TakeGaps => ();
     "router.flush-log": FlushLog => FlushStatus;
     "router.flush-archive": FlushArchive => bool;
+    "router.clock-step": ClockStep => ();
     "router.find-queued": FindQueued => Vec<bool>;
     "router.probe-database": ProbeDatabase => DatabaseState;
     "router.profile": FindProfile => Option<ProfileReply>;
@@ -281,6 +282,10 @@ pub(crate) struct FlushArchive {
     pub(crate) clock: LogId,
     pub(crate) readers: Vec<SessionEntry>,
 }
+
+/// Announces that the sender's IDs are about to jump ahead to this one.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct ClockStep(pub(crate) LogId);
 
 /// Queries which of an account's messages have a duplicate in the node's write queue.
 #[derive(Serialize, Deserialize)]

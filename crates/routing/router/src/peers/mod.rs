@@ -38,6 +38,7 @@
 
 mod backlog;
 mod broadcast;
+mod clock_steps;
 mod cluster_state;
 mod database_probe;
 mod deliver;

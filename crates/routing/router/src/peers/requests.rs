@@ -10,8 +10,9 @@ use tokio::time::Instant;
 use super::{
     PublishError, SessionEntry,
     frame::{
-        ConfirmResume, Displace, DisplaceReply, FindProfile, FindQueued, FlushArchive, FlushLog, LongestSuspended,
-        OfferHibernated, Policy, ProbeDatabase, RequestFlushNotice, RowsInFlight, TakeGaps, TakeSession,
+        ClockStep, ConfirmResume, Displace, DisplaceReply, FindProfile, FindQueued, FlushArchive, FlushLog,
+        LongestSuspended, OfferHibernated, Policy, ProbeDatabase, RequestFlushNotice, RowsInFlight, TakeGaps,
+        TakeSession,
     },
     membership::PUBLISH_RETRY_DELAY,
 };
@@ -67,6 +68,9 @@ pub(crate) fn register_rpc(router: &Arc<Router>) {
     });
     handlers.register_weak(router, |router, _, request: FlushArchive| async move {
         router.forwarder.on_flush_archive(&request).await
+    });
+    handlers.register_weak(router, |router, node, ClockStep(clock)| async move {
+        router.sequencer.on_clock_step(node, clock);
     });
     handlers.register_weak(router, |router, _, request: FindQueued| async move {
         request.answer(router.storage().log())

@@ -327,6 +327,14 @@ impl Sequencer {
         }
     }
 
+    /// Records the ID to which a peer's clock is about to jump. Observing it would let IDs jump before all peers know.
+    pub(crate) fn on_clock_step(&self, node: u64, clock: LogId) {
+        let mut state = self.state.lock();
+        if state.locks.is_member(node) {
+            state.clock_skew.record_step(node, clock);
+        }
+    }
+
     pub(crate) fn on_welcome(&self, router: &Arc<Router>, node: u64) {
         let mut state = self.state.lock();
         state.locks.set_synced(node);

@@ -401,6 +401,8 @@ impl Startup<'_> {
         background.spawn_until_stopped(node.health.clone().watch_integrations(Arc::clone(admin_services)));
         xmpp.integrations.watch_cluster(&xmpp.server.router, &node.core.cluster);
         background.spawn_until_stopped(node.health.clone().watch_clock(storage()));
+        let router = Arc::clone(&xmpp.server.router);
+        background.spawn_until_stopped(async move { router.forwarder().announce_clock_steps().await });
         self.start_jobs(admin_services);
         background.spawn(|stop| maintenance::watch_database(storage(), exporter, readiness(), stop));
         background.spawn(|stop| maintenance::watch_membership(node.core.cluster.watch(), readiness(), stop));

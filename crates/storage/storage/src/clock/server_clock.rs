@@ -204,6 +204,10 @@ impl Clock for ServerClock {
     fn now(&self) -> Timestamp {
         time(self.current().now)
     }
+
+    fn monotonic_micros(&self) -> Option<i64> {
+        self.system.monotonic_micros()
+    }
 }
 
 impl fmt::Debug for ServerClock {

@@ -135,6 +135,12 @@ impl Log {
         self.ids.next_id()
     }
 
+    /// Returns the generator behind [`Self::next_id`].
+    #[must_use]
+    pub fn id_generator(&self) -> &LogClock {
+        &self.ids
+    }
+
     /// Returns the clock that converts between IDs and timestamps.
     #[must_use]
     pub fn clock(&self) -> &ServerClock {
