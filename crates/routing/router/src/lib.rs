@@ -165,7 +165,7 @@ pub use resync::{Gap, Gaps, OwedPresence, Resync, ResyncHandler, StaleSet};
 pub use routing_state::{Request, RoutingState, UndeliveredMessage};
 pub use send_as::SentStanza;
 pub use sender_queues::SenderQueues;
-pub use sequencer::Turn;
+pub use sequencer::{MAX_EXIT_DETECTION, Turn};
 pub use service::{DomainTaken, Registration, ResponsePermit, Service, Services};
 pub use session::{ClientInfo, ClientTls, JoinState, JoinedRoom, Session, Viewers};
 pub use session_directory::{SessionDirectory, Sessions};

@@ -24,6 +24,8 @@ use crate::{
     replay::HoldGuard, should_carbon_copy, with_database_timeout,
 };
 
+/// A peer whose loss window is shorter than this is taken to have exited. An expulsion must report a longer one.
+pub const MAX_EXIT_DETECTION: Duration = Duration::from_millis(2500);
 const RETRY_DELAY: Duration = Duration::from_millis(250);
 /// Time after which an unlikely gap stops holding up new messages, provided that the database is down.
 const OUTAGE_GRACE: Duration = Duration::from_secs(1);
@@ -45,7 +47,6 @@ impl GapRisk {
     /// Classifies the loss of a peer by how far back its frames may have been lost. That is less than the lease timeout
     /// only if its process exited.
     pub(crate) fn after(loss_window: Duration) -> Self {
-        const MAX_EXIT_DETECTION: Duration = Duration::from_millis(2500);
         if loss_window < MAX_EXIT_DETECTION {
             Self::Unlikely
         } else {

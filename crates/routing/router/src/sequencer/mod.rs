@@ -44,6 +44,7 @@ use crate::{
 };
 use barrier::{Barrier, MAX_WAIT};
 use dissolution::Dissolution;
+pub use gap::MAX_EXIT_DETECTION;
 pub(crate) use gap::{ArchivePosition, GapRisk, TransferredPosition, open as open_gap};
 use locks::Locks;
 use message::Submission;

@@ -373,3 +373,15 @@ pub(super) async fn set_standalone(router: &Arc<Router>, fence: &Arc<Fence>) {
     let gate = FenceGate(Arc::clone(fence));
     router.leave(Arc::new(Standalone::with_gate(Arc::new(gate)))).await;
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Otherwise new messages would pass a gap that a partition has left.
+    #[test]
+    fn expulsion_is_never_taken_for_an_exit() {
+        let dead_after = cluster::lease::Settings::default().dead_after;
+        assert!(Duration::from_micros(dead_after.unsigned_abs()) > router::MAX_EXIT_DETECTION);
+    }
+}
