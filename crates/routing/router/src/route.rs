@@ -11,7 +11,7 @@ use crate::{
     panics::catch_panic,
     peers::frame::MAX_HOPS,
     pending_acks::StanzaNumber,
-    resync::presence::{audience, recheck_locally},
+    resync::presence::{audience, gaps_for_undelivered, recheck_locally},
 };
 
 impl Router {
@@ -216,15 +216,27 @@ impl Router {
             self.replayer.requeue_messages(self, session, &rows).await;
         }
         for stanza in unstored {
-            self.reroute(stanza, hops).await;
+            self.reroute(stanza, &[session.jid.as_str()], hops).await;
         }
     }
 
-    /// Reroutes a stanza whose target session is gone. Carbons are dropped.
-    pub(crate) async fn reroute(self: &Arc<Self>, stanza: Stanza, hops: u8) {
+    /// Reroutes a stanza that did not reach the sessions with the full JIDs `targets`. Carbons are dropped, and most
+    /// presence is left to the resync.
+    pub(crate) async fn reroute(self: &Arc<Self>, stanza: Stanza, targets: &[&str], hops: u8) {
         // Only a successor with the same full JID could receive a carbon. It may not have enabled carbons, and otherwise
         // may already have newer ones.
         if is_carbon(&stanza) {
+            return;
+        }
+
+        let cx = self.context();
+        if let Some(gaps) = gaps_for_undelivered(&cx, &stanza) {
+            let targets = targets.iter().filter_map(|target| target.parse::<Jid>().ok());
+            for target in targets.filter(|target| cx.is_bound(target)) {
+                for gap in &gaps {
+                    self.resync.gaps.add_by_jid(&cx, &target, gap.clone());
+                }
+            }
             return;
         }
 

@@ -107,7 +107,10 @@ impl Inbound {
             (None, None, _) if !to.to.is_empty() => match rejection {
                 Some(FilterResult::Reject(error)) => self.spawn_bounce(router, stanza, &error),
                 Some(_) => {}
-                None => router.reroute(stanza.clone(), hops.saturating_add(1)).await,
+                None => {
+                    let targets: Vec<&str> = to.to.iter().map(|target| target.jid).collect();
+                    router.reroute(stanza.clone(), &targets, hops.saturating_add(1)).await;
+                }
             },
             _ => {}
         }
@@ -215,7 +218,7 @@ impl Inbound {
         };
         let full_jid = to.jid.parse::<Jid>().ok();
         let Some(session) = full_jid.and_then(|full_jid| self.transfers.find_session(to.generation, &full_jid)) else {
-            return router.reroute(request, hops.saturating_add(1)).await;
+            return router.reroute(request, &[to.jid], hops.saturating_add(1)).await;
         };
         if !session.is_known_to_sender(&request) {
             return self.spawn_bounce(router, &request, &Condition::ServiceUnavailable.into());
@@ -226,7 +229,7 @@ impl Inbound {
         let push = |delivery| session.inbox.push_remote(delivery);
         if let Err(rejected) = router.enqueue_with_hooks(&session, Delivery::new(request), push) {
             router
-                .reroute(*rejected.into_delivery().stanza, hops.saturating_add(1))
+                .reroute(*rejected.into_delivery().stanza, &[to.jid], hops.saturating_add(1))
                 .await;
         }
     }

@@ -435,9 +435,9 @@ async fn route_presence(cx: Context, node: u64, viewers: Sessions, stanza: Stanz
     let is_contact = from.bare_str() == account.jid.as_str() || account.can_see_presence(from.bare_str());
     match stanza.kind {
         Kind::Presence(PresenceType::Available) if is_contact => {
-            cx.resync().presence.on_available(node, from, account.id);
+            cx.resync().presence.on_available(&cx, node, from, account.id);
         }
-        Kind::Presence(PresenceType::Unavailable) => cx.resync().presence.on_unavailable(from, account.id),
+        Kind::Presence(PresenceType::Unavailable) => cx.resync().presence.on_unavailable_from(node, from, account.id),
         _ => return,
     }
 

@@ -119,11 +119,12 @@ impl SessionTransfers {
         if !queued.is_empty() {
             let router = router.clone();
             let account = session.account.clone();
+            let jid = session.jid.clone();
             let destination = (to, moved_to.generation);
             self.cluster_state.spawn(async move {
                 router
                     .transfers
-                    .return_untransferred(&router, &account, destination, queued)
+                    .return_untransferred(&router, &account, &jid, destination, queued)
                     .await;
             });
         }
@@ -183,6 +184,7 @@ impl SessionTransfers {
         &self,
         router: &Arc<Router>,
         account: &Account,
+        session: &Jid,
         destination: (u64, u64),
         queued: VecDeque<InboxEntry>,
     ) {
@@ -193,7 +195,7 @@ impl SessionTransfers {
                 .notify_released(account, &origins.unwrap_or_default(), row, MessageOutcome::GivenBack);
         }
         for stanza in unstored {
-            router.reroute(stanza, 0).await;
+            router.reroute(stanza, &[session.as_str()], 0).await;
         }
         self.replayer.trigger_replay(router, account).await;
     }

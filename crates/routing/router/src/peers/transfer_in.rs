@@ -348,7 +348,7 @@ impl SessionTransfers {
             self.forwarder.return_row(node, to.generation, full_jid, row);
         }
         for stanza in unstored {
-            router.reroute(stanza, 1).await;
+            router.reroute(stanza, &[to.jid], 1).await;
         }
     }
 

@@ -28,7 +28,8 @@
 //! - A row is released as `GivenBack`, and replayed if it has no other holder.
 //! - An ack that did not reach the row's origin is applied locally instead (see `late_acks`). This comes first, so that
 //!   the replay cannot redeliver the row.
-//! - A stanza without a row is rerouted, unless it is a carbon or part of an archive page.
+//! - A stanza without a row is rerouted, unless it is a carbon, part of an archive page, or presence that the resync
+//!   can fetch again.
 //! - A service message is handed back to its service.
 //!
 //! All other frames are dropped.
@@ -56,7 +57,11 @@ enum UndeliveredContent<'a> {
         generation: u64,
     },
     /// A stanza that is not in the log.
-    Stanza { stanza: Box<Stanza>, hops: u8 },
+    Stanza {
+        stanza: Box<Stanza>,
+        targets: Vec<&'a str>,
+        hops: u8,
+    },
     /// A notice that a client has acknowledged these rows.
     Acknowledged { account: &'a str, rows: Vec<i64> },
     /// A message from a service to its counterpart on the peer.
@@ -88,7 +93,7 @@ impl Inbound {
                 // Rerouted results would arrive out of order, and `<fin/>` vouches for them.
                 UndeliveredContent::Stanza { stanza, .. }
                     if stanza.has("fin", ns::MAM) || QueryKey::for_result(&stanza).is_some() => {}
-                UndeliveredContent::Stanza { stanza, hops } => stanzas.push((stanza, hops)),
+                UndeliveredContent::Stanza { stanza, targets, hops } => stanzas.push((stanza, targets, hops)),
                 UndeliveredContent::Service { service, message } => {
                     service_messages.entry(service).or_default().push(message);
                 }
@@ -100,8 +105,8 @@ impl Inbound {
             self.replayer.spawn_replay(router, account);
         }
         self.return_service_messages(router, node, service_messages).await;
-        for (stanza, hops) in stanzas {
-            router.reroute(*stanza, hops).await;
+        for (stanza, targets, hops) in stanzas {
+            router.reroute(*stanza, &targets, hops).await;
         }
     }
 }
@@ -139,7 +144,7 @@ pub(super) fn is_service_message(node: u64, bytes: &Bytes) -> bool {
 
 /// Extracts the recoverable content from a frame, or returns `None` if the frame can be dropped.
 fn parse(node: u64, bytes: &Bytes) -> Option<UndeliveredContent<'_>> {
-    let (to, row, generation, hops, stanza) = match frame::decode(node, bytes)? {
+    let (targets, row, generation, hops, stanza) = match frame::decode(node, bytes)? {
         Frame::Deliver {
             to,
             carbons,
@@ -152,15 +157,15 @@ fn parse(node: u64, bytes: &Bytes) -> Option<UndeliveredContent<'_>> {
             if to.is_empty() && log_id.is_none() {
                 return None;
             }
-            let first = to.into_iter().chain(carbons).next()?;
+            let targets = if to.is_empty() { carbons } else { to };
             // A nonzero hop count stops the reroute from sending carbons, which other clients already have.
-            (first, log_id, 0, hops.max(1), stanza)
+            (targets, log_id, 0, hops.max(1), stanza)
         }
         Frame::Transferred { to, log_id, stanza, .. } => {
             let generation = to.generation;
-            (to, log_id, generation, 0, stanza)
+            (vec![to], log_id, generation, 0, stanza)
         }
-        Frame::StrangerRequest { to, hops, stanza } => (to, None, 0, hops, stanza),
+        Frame::StrangerRequest { to, hops, stanza } => (vec![to], None, 0, hops, stanza),
         Frame::RowsReleased {
             account,
             rows,
@@ -175,9 +180,14 @@ fn parse(node: u64, bytes: &Bytes) -> Option<UndeliveredContent<'_>> {
     };
 
     Some(match row.map(LogId::from_raw) {
-        Some(row) => UndeliveredContent::Row { to, row, generation },
+        Some(row) => UndeliveredContent::Row {
+            to: targets.into_iter().next()?,
+            row,
+            generation,
+        },
         None => UndeliveredContent::Stanza {
             stanza: Box::new(frame::decode_stanza(node, stanza)?),
+            targets: targets.iter().map(|target| target.jid).collect(),
             hops,
         },
     })

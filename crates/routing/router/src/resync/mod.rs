@@ -21,6 +21,7 @@
 //! Clients hold copies too. The [push ledger](crate::PushLedger) finds the roster and blocklist changes that an account's
 //! sessions were not told about, and a [`Gap`] names anything else that a session may have missed.
 
+mod early_presence;
 pub(crate) mod gaps;
 mod logins;
 mod moves;
@@ -194,6 +195,7 @@ impl Resync {
         self.moves.expire();
         if cx.is_active() {
             self.presence.announce_ended(cx);
+            self.presence.restore_early(cx);
             self.presence.prune(cx);
             self.gaps.start_filling(cx);
         }

@@ -15,7 +15,7 @@ use protocol::{Jid, Kind, PresenceType, Stanza};
 use storage::AccountId;
 use tokio::time::Instant;
 
-use super::Gap;
+use super::{Gap, early_presence::EarlyPresence};
 use crate::{Context, Router, Session, presence::is_from_room};
 
 /// Maximum number of viewers tracked per remote session. The others still learn that a visible session was lost.
@@ -28,6 +28,7 @@ const PRUNE_INTERVAL: Duration = Duration::from_secs(300);
 pub struct OwedPresence {
     shown: Mutex<HashMap<Jid, Shown>>,
     pruned_at: Mutex<Option<Instant>>,
+    early: EarlyPresence,
     /// Bounded by the number of sessions, since a fenced node binds no new ones.
     ended: Mutex<Vec<Ended>>,
 }
@@ -48,7 +49,9 @@ struct Ended {
 }
 
 impl OwedPresence {
-    pub(crate) fn on_available(&self, node: u64, session: &Jid, viewer: AccountId) {
+    pub(crate) fn on_available(&self, cx: &Context, node: u64, session: &Jid, viewer: AccountId) {
+        self.early.on_available(cx, node, session);
+
         let mut shown = self.shown.lock();
         let record = shown.entry(session.clone()).or_default();
         record.node = node;
@@ -66,8 +69,19 @@ impl OwedPresence {
             .is_some_and(|record| record.viewers.contains(&viewer.get()))
     }
 
-    /// Records that `viewer` was sent unavailable presence from the remote `session`.
+    /// Records that this node has told `viewer` that the remote `session` is unavailable.
     pub fn on_unavailable(&self, session: &Jid, viewer: AccountId) {
+        self.hide(None, session, viewer);
+    }
+
+    /// Like [`Self::on_unavailable`], for presence that `node` has sent.
+    pub(crate) fn on_unavailable_from(&self, node: u64, session: &Jid, viewer: AccountId) {
+        self.hide(Some(node), session, viewer);
+    }
+
+    fn hide(&self, peer: Option<u64>, session: &Jid, viewer: AccountId) {
+        self.early.on_unavailable(peer, session, viewer);
+
         let mut shown = self.shown.lock();
         if let Some(record) = shown.get_mut(session) {
             record.viewers.remove(&viewer.get());
@@ -124,6 +138,10 @@ impl OwedPresence {
         }
     }
 
+    pub(super) fn restore_early(&self, cx: &Context) {
+        self.early.restore(cx);
+    }
+
     pub(super) fn prune(&self, cx: &Context) {
         let mut pruned_at = self.pruned_at.lock();
         if pruned_at.get_or_insert_with(Instant::now).elapsed() >= PRUNE_INTERVAL {
@@ -174,5 +192,24 @@ pub(crate) fn resend_if_moved(router: &Arc<Router>, session: &Session, presence:
     if session.has_moved() {
         let gaps = gaps_for_presence(&router.context(), presence);
         router.resync.gaps.add(&session.jid, session.account.id, gaps);
+    }
+}
+
+/// Returns the gaps that take the place of a presence stanza that did not reach its session, or `None` if it can be
+/// routed again.
+///
+/// Routing a broadcast again would overwrite newer presence on the account's other sessions, and routing a subscription
+/// stanza again would undo newer changes to the roster.
+pub(crate) fn gaps_for_undelivered(cx: &Context, stanza: &Stanza) -> Option<Vec<Gap>> {
+    let (Kind::Presence(kind), Some(from), Some(to)) = (stanza.kind, &stanza.from, &stanza.to) else {
+        return None;
+    };
+    match kind {
+        PresenceType::Available | PresenceType::Unavailable => to.is_bare().then(|| gaps_for_presence(cx, stanza)),
+        PresenceType::Subscribe => Some(vec![Gap::SubscriptionRequest(from.bare_str().to_owned())]),
+        PresenceType::Subscribed | PresenceType::Unsubscribe | PresenceType::Unsubscribed => {
+            Some(vec![Gap::RosterItem(from.bare_str().to_owned())])
+        }
+        PresenceType::Probe | PresenceType::Error => None,
     }
 }

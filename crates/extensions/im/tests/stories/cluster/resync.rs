@@ -19,6 +19,15 @@ async fn resync(cluster: &ClusterHarness, node: u64) {
     cx.resync().run(&cx).await.expect("database call should succeed");
 }
 
+/// Runs the resync for a session that has moved from node 1 to node 2.
+async fn resync_after_move(cluster: &ClusterHarness) {
+    cluster.settle().await;
+    for node in [1, 2] {
+        resync(cluster, node).await;
+        cluster.settle().await;
+    }
+}
+
 /// Makes the client's node read its account's profile again, without pushing any changes.
 async fn reload_profile(cluster: &ClusterHarness, node: u64, client: &Client) {
     let router = &cluster.harness(node).router;
@@ -366,12 +375,97 @@ async fn session_that_moves_while_presence_waits_for_profile_receives_it() {
         let mut moved = cluster.resume(&phone, 1, 2).await;
         drop(change);
         delivery.await;
-        for node in [1, 2] {
-            resync(&cluster, node).await;
-            cluster.settle().await;
-        }
+        resync_after_move(&cluster).await;
         let is_new = |stanza: Stanza| stanza.to_xml().contains("<status>new");
         assert!(std::iter::from_fn(|| moved.next_stanza()).any(is_new), "{delay:?}");
+    }
+}
+
+#[tokio::test]
+async fn presence_that_never_reached_a_failed_node_is_not_sent_to_other_devices() {
+    let cluster = ClusterHarness::open(3).await;
+    let harness = cluster.harness(1);
+    harness.make_contacts("juliet@localhost", "romeo@localhost").await;
+    let mut desk = harness.online("juliet@localhost/desk").await;
+    let mut romeo = harness.online("romeo@localhost/orchard").await;
+    let phone = cluster.harness(2).online("juliet@localhost/phone").await;
+    cluster.settle().await;
+    romeo.sends("<presence><status>old</status></presence>").await;
+    cluster.settle().await;
+
+    // The transfer carries the phone's unread presence, and never arrives.
+    cluster.cut(2, 3);
+    let _moved = cluster.resume_unsettled(&phone, 2, 3).await;
+    desk.skips();
+    romeo.sends("<presence><status>new</status></presence>").await;
+    cluster.kill(3).await;
+    cluster.settle().await;
+
+    let statuses: Vec<String> = std::iter::from_fn(|| desk.next_stanza())
+        .filter_map(|stanza| Some(stanza.find("status", ns::CLIENT)?.text()))
+        .collect();
+    assert_eq!(statuses, ["new"]);
+}
+
+#[tokio::test]
+async fn subscription_change_that_never_reached_a_failed_node_is_not_applied_again() {
+    let cluster = ClusterHarness::open(3).await;
+    let harness = cluster.harness(1);
+    harness.make_contacts("juliet@localhost", "romeo@localhost").await;
+    let mut desk = harness.online("juliet@localhost/desk").await;
+    let mut romeo = harness.online("romeo@localhost/orchard").await;
+    let mut phone = cluster.harness(2).online("juliet@localhost/phone").await;
+    phone
+        .sends("<iq type='get' id='r'><query xmlns='jabber:iq:roster'/></iq>")
+        .await;
+    romeo
+        .sends("<presence type='unsubscribe' to='juliet@localhost'/>")
+        .await;
+    cluster.settle().await;
+    romeo.sends(SUBSCRIBE).await;
+    desk.sends("<presence type='subscribed' to='romeo@localhost'/>").await;
+    cluster.settle().await;
+
+    // The transfer carries the phone's unread stanzas, and never arrives.
+    cluster.cut(2, 3);
+    let _moved = cluster.resume_unsettled(&phone, 2, 3).await;
+    cluster.kill(3).await;
+    cluster.settle().await;
+
+    assert!(desk.session.account.shares_presence_with("romeo@localhost"));
+}
+
+#[tokio::test]
+async fn presence_hidden_while_the_directory_is_behind_is_restored() {
+    for gap in [
+        Gap::Departure("romeo@localhost/orchard".to_owned()),
+        Gap::Resources("romeo@localhost".to_owned()),
+    ] {
+        let cluster = ClusterHarness::open(2).await;
+        cluster
+            .harness(1)
+            .make_contacts("juliet@localhost", "romeo@localhost")
+            .await;
+        let mut desk = cluster.harness(2).online("juliet@localhost/desk").await;
+        cluster.settle().await;
+
+        cluster.delay_directory(2);
+        let romeo = cluster.harness(1).online("romeo@localhost/orchard").await;
+        cluster.settle().await;
+        let cx = cluster.harness(2).router.context();
+        cx.resync()
+            .gaps
+            .add(&desk.session.jid, desk.session.account.id, [gap.clone()]);
+        resync(&cluster, 2).await;
+        cluster.settle().await;
+        desk.skips();
+
+        cluster.catch_up_directory(2);
+        resync(&cluster, 2).await;
+        cluster.settle().await;
+        let presence = desk.next_stanza().expect("the presence should be fetched again");
+        assert_eq!(presence.from, Some(romeo.session.jid.clone()), "{gap:?}");
+        assert_eq!(presence.kind, Kind::Presence(PresenceType::Available), "{gap:?}");
     }
 }
 
@@ -387,11 +481,7 @@ async fn moved_session_learns_that_remote_resource_left() {
     cluster.harness(3).router.route(to_juliet).await;
     let mut moved = cluster.resume(&phone, 1, 2).await;
     cluster.heal(3, 1);
-    cluster.settle().await;
-    for node in [1, 2] {
-        resync(&cluster, node).await;
-        cluster.settle().await;
-    }
+    resync_after_move(&cluster).await;
 
     let is_departure = |stanza: Stanza| stanza.kind == departure.kind && stanza.from == departure.from;
     assert!(std::iter::from_fn(|| moved.next_stanza()).any(is_departure));
@@ -570,11 +660,7 @@ async fn subscription_request_follows_moving_session() {
     romeo.sends(SUBSCRIBE).await;
     let mut moved = cluster.resume(&phone, 1, 2).await;
     cluster.heal(3, 1);
-    cluster.settle().await;
-    for node in [1, 2] {
-        resync(&cluster, node).await;
-        cluster.settle().await;
-    }
+    resync_after_move(&cluster).await;
     assert_eq!(take_requests(&mut moved), 1);
 }
 
