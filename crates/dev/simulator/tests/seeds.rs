@@ -108,6 +108,14 @@ mod regressions {
         failover_loses_fence: "120466",
         viewer_moves_during_broadcast: "130152",
         slow_member_outlasts_leader_interruption: "130335",
+        session_resumed_during_rejoin_sees_occupant_return: "140870",
+        replay_does_not_release_messages_held_for_a_gap: "141141",
+        resend_to_replacement_of_lost_room: "143216 147474",
+        original_that_outlives_its_copy_rejoins_its_rooms: "143244",
+        clock_step_during_partition_skips_no_message: "143382",
+        undelivered_presence_does_not_reach_other_devices: "143472",
+        presence_ahead_of_its_directory_entry_stays_visible: "147366",
+        only_registered_node_serves_in_isolation: "147958",
     }
 }
 

@@ -246,9 +246,26 @@ impl<'a> Index<'a> {
     /// Returns whether `node` has been isolated for so long that its lease must have expired.
     pub(super) fn must_be_fenced(&self, node: Node, at: Duration) -> bool {
         let has_outlasted_lease = |active: &Range<Duration>| (active.start + LEASE_TIME..active.end).contains(&at);
-        self.faults
-            .iter()
-            .any(|(fault, active)| *fault == Fault::Isolation(node) && has_outlasted_lease(active))
+        self.faults.iter().any(|(fault, active)| {
+            *fault == Fault::Isolation(node) && has_outlasted_lease(active) && !self.is_only_server(node, active)
+        })
+    }
+
+    /// Returns whether all other nodes were shut down before `isolation`, and served no client until it ended. A node that
+    /// is the only registered server has nobody to take over from it, so it keeps its lease without the database.
+    fn is_only_server(&self, node: Node, isolation: &Range<Duration>) -> bool {
+        let earlier = self.round(isolation.start).start..isolation.start;
+        let has_served = |other: Node, since: Duration| {
+            self.events.iter().any(|(at, event)| {
+                matches!(event, Event::LoggedIn(_, server) | Event::Resumed(_, server) if *server == other)
+                    && (since..isolation.end).contains(at)
+            })
+        };
+        (1..=self.nodes).filter(|other| *other != node).all(|other| {
+            self.faults.iter().any(|(fault, active)| {
+                *fault == Fault::Shutdown(other) && earlier.contains(&active.start) && !has_served(other, active.start)
+            })
+        })
     }
 
     /// Returns whether `device` started a new session during `interval`.
@@ -265,7 +282,7 @@ impl<'a> Index<'a> {
     }
 
     /// Returns whether a failover may have lost a commit made during `in_flight`.
-    fn may_lose_commit(&self, in_flight: Range<Duration>) -> bool {
+    pub(super) fn may_lose_commit(&self, in_flight: Range<Duration>) -> bool {
         let intervals = |kind| {
             self.faults
                 .iter()

@@ -446,8 +446,16 @@ impl Checker<'_> {
             // Deleting an account starts by purging its archive. From then on, a resend or resubmission has no original.
             let round = index.round(message.sent_at);
             let may_be_purged = index.is_recreated(message.to, message.sent_at..round.end)
-                && (message.is_resent || index.faults(round).into_iter().any(Fault::disturbs_links));
-            let events = message.event_ids.len().min(if may_be_purged { 1 } else { usize::MAX });
+                && (message.is_resent || index.faults(round.clone()).into_iter().any(Fault::disturbs_links));
+            // The same goes for a recipient that a failover has lost. Its replacement is a different account or room.
+            let may_be_replaced =
+                message.is_resent && Entity::DOOMED.contains(&message.to) && index.may_lose_commit(round);
+            let events = message.event_ids.len();
+            let events = if may_be_purged || may_be_replaced {
+                events.min(1)
+            } else {
+                events
+            };
             let anomaly = match (copies, events) {
                 (2.., _) | (_, 2..) if message.is_resent => {
                     let allowed = 1 + index.undetectable_resends(id, message.from);

@@ -351,6 +351,25 @@ fn second_event_requires_second_attempt_and_purged_archive() {
 }
 
 #[test]
+fn resend_may_emit_second_event_only_if_failover_lost_its_room() {
+    let annex = Entity::Room(crate::Room::Annex);
+    for (room, is_lagging, expected) in [
+        (annex, true, &[][..]),
+        (annex, false, &[DuplicatedResend]),
+        (TO_BOARD, true, &[DuplicatedResend]),
+    ] {
+        let script = Script::one_message(room)
+            .fault(Fault::DatabaseFailover, 11, 12)
+            .at(13, sent("a", Alice, room))
+            .at(END, emitted("a", "other"));
+        match is_lagging {
+            true => script.fault(Fault::ReplicationLag, 5, 12).expect(expected),
+            false => script.expect(expected),
+        };
+    }
+}
+
+#[test]
 fn revocation_stops_messages_in_both_directions_after_five_seconds() {
     for revocation in Revocation::ALL {
         let directions = match revocation {
@@ -820,6 +839,19 @@ fn isolated_node_must_stop_serving() {
     script.clone().fault(Fault::Isolation(1), 8, 15).expect(&[]);
     script.clone().fault(Fault::Isolation(2), 2, 15).expect(&[]);
     script.fault(Fault::Isolation(1), 2, 15).expect(&[SplitBrain]);
+}
+
+#[test]
+fn isolated_node_may_keep_serving_only_while_no_other_node_does() {
+    Script::one_message(TO_BOB)
+        .at(1, Event::LoggedIn(phone(Bob), 1))
+        .fault(Fault::Isolation(1), 3, 15)
+        .fault(Fault::Shutdown(2), 2, 4)
+        .expect(&[SplitBrain])
+        .fault(Fault::Shutdown(3), 2, 4)
+        .expect(&[])
+        .at(14, Event::LoggedIn(phone(Carol), 3))
+        .expect(&[SplitBrain]);
 }
 
 #[test]
