@@ -115,7 +115,8 @@ mod regressions {
         clock_step_during_partition_skips_no_message: "143382",
         undelivered_presence_does_not_reach_other_devices: "143472",
         presence_ahead_of_its_directory_entry_stays_visible: "147366",
-        only_registered_node_serves_in_isolation: "147958",
+        only_registered_node_serves_in_isolation: "147958 149463",
+        session_that_moves_answers_a_deferred_probe: "150959",
     }
 }
 

@@ -246,11 +246,18 @@ async fn handle_node_probe(cx: &Context, account: &Arc<Account>, probe: Stanza) 
     // Wait in a separate task so as not to hold up later stanzas.
     let cx = cx.clone();
     let account = account.clone();
+    let sessions = cx.local_sessions(&account.jid);
     tokio::spawn(async move {
         for check in 1..=MAX_SENDER_CHECKS {
             tokio::time::sleep(SENDER_CHECK_INTERVAL * check).await;
             if cx.is_bound(&from) && may_see(&account, &from) {
-                return show_local_presence(&cx, &account, &from).await;
+                show_local_presence(&cx, &account, &from).await;
+                // The new node of a session that has moved meanwhile may have answered before the session arrived.
+                for session in sessions.iter().filter(|session| session.has_moved()) {
+                    let gap = Gap::Probe(from.to_string());
+                    cx.resync().gaps.add(&session.jid, account.id, [gap]);
+                }
+                return;
             }
         }
     });
