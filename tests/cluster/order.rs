@@ -54,17 +54,17 @@ async fn messages_between_nodes_arrive_once_and_in_order() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn messages_for_briefly_paused_node_are_queued_at_sender() -> Result<()> {
-    send_to_paused_node(SHORT_PAUSE).await
+    send_to_paused_node(SHORT_PAUSE, from_env("HEARTH_CLUSTER_MESSAGES", 10_000)?).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn messages_for_node_declared_dead_arrive_when_it_rejoins() -> Result<()> {
-    send_to_paused_node(LONG_PAUSE).await
+    // A gap of more than 10,000 messages ends the stream, and a fast machine can commit them all before n2 rejoins.
+    send_to_paused_node(LONG_PAUSE, 3300).await
 }
 
-/// Has three users on n1 flood a user on n2 while n2 is paused for `duration`.
-async fn send_to_paused_node(duration: Duration) -> Result<()> {
-    let count: usize = from_env("HEARTH_CLUSTER_MESSAGES", 10_000)?;
+/// Has three users on n1 each send `count` messages to a user on n2 while n2 is paused for `duration`.
+async fn send_to_paused_node(duration: Duration, count: usize) -> Result<()> {
     let names = ["juliet", "romeo", "mercutio", "tybalt"];
     let mut fleet = Fleet::start_cluster(Kind::Postgres, 2, &names).await?;
     // Disable the rate limit and the offline quota, which are not under test. The long grace period keeps clients

@@ -5,7 +5,7 @@ use std::net::TcpStream;
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::json;
-use tests::support::process::DOMAIN;
+use tests::support::{monitoring, process::DOMAIN};
 
 use crate::{
     api::client::ApiClient,
@@ -189,11 +189,12 @@ fn log_level_can_be_changed_temporarily_and_is_audited() -> Result<()> {
         TIMEOUT,
     )?;
     owner.get("/logs").says(200, ": debug and above, for another");
-    // The new level also applies to standard error.
-    ensure!(
-        fixture.server.home().log().contains("DEBUG c2s"),
-        "debug line is missing from standard error"
-    );
+    // The new level also applies to standard error, where the line may appear later than on the page.
+    monitoring::until(|| {
+        let log = fixture.server.home().log();
+        ensure!(log.contains("DEBUG c2s"), "debug line is missing from standard error");
+        Ok(())
+    })?;
     set_level(&mut owner, "c2s", "as-configured", "")
         .confirms(&format!("/logs?node={node}"), "The log level was changed.");
     owner.get("/logs").says(200, "No temporary levels are set");
