@@ -21,9 +21,12 @@ impl Forwarder {
     pub async fn announce_clock_steps(&self) {
         let ids = self.storage.log().id_generator();
         loop {
-            match ids.sample().filter(|_| !self.cluster_state.is_standalone()) {
-                Some(sample) if sample.has_stepped && !self.announce(&ClockStep(sample.id)).await => {}
-                sample => ids.limit_to(sample),
+            if self.cluster_state.is_standalone() {
+                ids.limit_to(None);
+            } else if let Some(sample) = ids.sample()
+                && (!sample.has_stepped || self.announce(&ClockStep(sample.id)).await)
+            {
+                ids.limit_to(Some(sample));
             }
             sleep(SAMPLE_INTERVAL).await;
         }
