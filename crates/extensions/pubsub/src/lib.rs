@@ -10,6 +10,7 @@
 //!   (`strangers`)
 //! - Notifications: `notification` and `fan_out` build and send them, and `clients` tracks which ones each client
 //!   wants
+//! - Repair of reordered PEP notifications: `client_notification`
 //! - Last published items: `last_items`, `interest_changes` and `deferred_items`
 //! - Legacy vCard, avatar and bookmark protocols, and bookmarks for group rooms: `legacy`
 //! - Shared locks and caches: `engine`

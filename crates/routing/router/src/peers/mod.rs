@@ -31,7 +31,7 @@
 //! - Sending: `forwarder`, `broadcast`, `services`, `undelivered`
 //! - Receiving: `receive`, `requests`, `deliver`
 //! - Row locks and acks: `lock_message`, `in_flight_query`, `late_acks`
-//! - Message ordering and archive completeness: `backlog`, `flush_status`, `log_barrier`
+//! - Message ordering and archive completeness: `backlog`, `clock_steps`, `flush_status`, `log_barrier`
 //! - Session transfer: `transfer`, with `transfer_out` and `transfer_backlog` on the old node and `transfer_in` on the
 //!   new one
 //! - Fetching rosters and blocklists from peers while the database is slow: `profile`
