@@ -4,6 +4,7 @@ mod adoption;
 mod archive;
 mod blocklist;
 mod chat;
+mod clock_steps;
 mod conflict;
 mod contacts;
 mod gap_priorities;

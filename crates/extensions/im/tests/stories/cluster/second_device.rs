@@ -178,6 +178,39 @@ async fn turn_that_outlives_lease_does_not_skip_next_sequencers_message() {
     assert_eq!(receive(&cluster, &mut phone, 2).await, ["missed", SUSPENDED]);
 }
 
+#[tokio::test]
+async fn gap_is_filled_completely_or_ends_the_stream() {
+    // The copies of 30 such messages exceed the space that a session's inbox guarantees.
+    let body = "a".repeat(50_000);
+    for (count, is_filled) in [(3, true), (30, false)] {
+        let cluster = ClusterHarness::open(2).await;
+        let mut laptop = cluster.harness(1).online("juliet@localhost/laptop").await;
+        let mut romeo = cluster.harness(1).online(ROMEO).await;
+        let mut desk = desk(&cluster, 2).await;
+
+        cluster.fence(2, true);
+        cluster.expel(2).await;
+        let ids: Vec<String> = (0..count).map(|id| id.to_string()).collect();
+        for id in &ids {
+            let message = format!("<message type='chat' id='{id}' to='{ROMEO}'><body>{body}</body></message>");
+            laptop.sends(&message).await;
+            receive_and_acknowledge(&cluster, &mut romeo, id).await;
+        }
+        cluster.join(2).await;
+
+        if is_filled {
+            assert_eq!(receive(&cluster, &mut desk, count).await, ids);
+            assert_eq!(desk.close_error(), None);
+        } else {
+            cluster.settle().await;
+            let session = desk.session.clone();
+            until(|| session.inbox.is_closed()).await;
+            let condition = desk.close_error().map(|error| error.condition);
+            assert_eq!(condition, Some(StreamCondition::Reset));
+        }
+    }
+}
+
 /// Logs in Juliet's desk, with carbons enabled.
 async fn desk(cluster: &ClusterHarness, node: u64) -> Client {
     let mut desk = cluster.harness(node).online("juliet@localhost/desk").await;
