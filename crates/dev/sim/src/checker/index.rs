@@ -21,6 +21,8 @@ const PROPAGATION_TIME: Duration = Duration::from_secs(5);
 const KILL_TIME: Duration = Duration::from_millis(100);
 /// Upper bound on a lease, with a margin for data in transit.
 const LEASE_TIME: Duration = Duration::from_secs(6);
+/// Time that a restarted node may take to register as a server.
+const STARTUP_TIME: Duration = Duration::from_secs(5);
 /// Time allowed for a fenced cluster to find the database again and revive its lease.
 const REVIVAL_TIME: Duration = Duration::from_secs(12);
 /// Time allowed for a resumed stream to deliver the stanzas that were queued for it.
@@ -251,8 +253,9 @@ impl<'a> Index<'a> {
         })
     }
 
-    /// Returns whether all other nodes were shut down before `isolation`, and served no client until it ended. A node that
-    /// is the only registered server has nobody to take over from it, so it keeps its lease without the database.
+    /// Returns whether all other nodes were down or starting when `isolation` began, and served no client until it ended.
+    /// A node that is the only registered server has nobody to take over from it, so it keeps its lease without the
+    /// database.
     fn is_only_server(&self, node: Node, isolation: &Range<Duration>) -> bool {
         let earlier = self.round(isolation.start).start..isolation.start;
         let has_served = |other: Node, since: Duration| {
@@ -263,7 +266,8 @@ impl<'a> Index<'a> {
         };
         (1..=self.nodes).filter(|other| *other != node).all(|other| {
             self.faults.iter().any(|(fault, active)| {
-                *fault == Fault::Shutdown(other) && earlier.contains(&active.start) && !has_served(other, active.start)
+                let is_down = earlier.contains(&active.start) && isolation.start < active.end + STARTUP_TIME;
+                *fault == Fault::Shutdown(other) && is_down && !has_served(other, active.start)
             })
         })
     }

@@ -855,6 +855,20 @@ fn isolated_node_may_keep_serving_only_while_no_other_node_does() {
 }
 
 #[test]
+fn isolated_node_must_fence_itself_once_its_peers_have_restarted() {
+    for (isolated_at, expected) in [(4, &[][..]), (10, &[SplitBrain])] {
+        Script::one_message(TO_BOB)
+            .at(1, Event::LoggedIn(phone(Bob), 1))
+            .fault(Fault::Shutdown(2), 2, 3)
+            .fault(Fault::Shutdown(3), 2, 3)
+            .fault(Fault::Isolation(1), isolated_at, 25)
+            .at(19, Event::LoggedIn(phone(Bob), 1))
+            .at(20, Event::Received(delivery("a", phone(Bob), TO_BOB)))
+            .expect(expected);
+    }
+}
+
+#[test]
 fn nodes_must_agree_with_each_other() {
     let observed = |device, value: &str| Event::Observed {
         subject: Subject::Roster(Bob),
