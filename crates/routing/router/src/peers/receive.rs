@@ -301,9 +301,12 @@ impl Inbound {
             }
 
             for (moved, account_id) in cx.resync().moves.missed_by(node, to.bare_str()) {
-                cx.resync()
-                    .gaps
-                    .add(&moved, account_id, gaps_for_presence(&cx, &stanza));
+                let mut gaps = gaps_for_presence(&cx, &stanza);
+                if self.forward_from_non_contact(router, node, &moved, &to, &stanza).await {
+                    // This gap would also hide any later directed presence.
+                    gaps.retain(|gap| !matches!(gap, Gap::Departure(_)));
+                }
+                cx.resync().gaps.add(&moved, account_id, gaps);
             }
             let viewers = self.directory.sessions(to.bare_str());
             let session = viewers.first().cloned();
@@ -318,6 +321,34 @@ impl Inbound {
                 _ => Box::pin(route).await,
             }
         }
+    }
+
+    /// Forwards a non-contact's presence to a session that has `moved` away, because a resync only probes contacts.
+    /// Returns whether it did.
+    async fn forward_from_non_contact(
+        &self,
+        router: &Arc<Router>,
+        node: u64,
+        moved: &Jid,
+        to: &Jid,
+        stanza: &Stanza,
+    ) -> bool {
+        let (Some(session), Some(from)) = (self.transfers.outgoing.moved_session(moved, node), &stanza.from) else {
+            return false;
+        };
+        let account = &session.account;
+        let is_contact = from.bare_str() == account.jid.as_str() || account.can_see_presence(from.bare_str());
+        // The link must not wait for a reload, and a stale blocklist could let a blocked sender through.
+        let has_profile = account.loaded_profile().is_some() && account.is_fresh();
+        // The session that stays behind is marked unavailable, so ask the directory.
+        let entry = self.cluster_state.remote_sessions.find(moved);
+        let is_recipient = to == moved || (to.is_bare() && entry.is_some_and(|entry| entry.priority.is_some()));
+        if is_contact || !has_profile || !is_recipient || presence::is_from_room(stanza) {
+            return false;
+        }
+
+        let delivery = presence::deliver_to_moved(router, &session, stanza.clone().to(to.clone()));
+        Box::pin(delivery).await.is_ok()
     }
 
     /// Returns whether an unavailable presence is stale because a new session with the same full JID is available on a
