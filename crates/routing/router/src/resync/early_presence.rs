@@ -6,6 +6,7 @@
 
 use std::{
     collections::{BTreeSet, HashMap},
+    mem::take,
     time::Duration,
 };
 
@@ -17,10 +18,10 @@ use tokio::time::Instant;
 use super::Gap;
 use crate::Context;
 
-/// Time after which a session that is still not listed as available is assumed to have ended.
+/// Time for which the directory may lag behind a session's presence.
 const MAX_DIRECTORY_LAG: Duration = Duration::from_secs(60);
 
-/// The available sessions that the directory does not list as such yet, by bare JID.
+/// The sessions whose directory entries may be behind their presence, by bare JID.
 #[derive(Default)]
 pub(super) struct EarlyPresence(Mutex<HashMap<Jid, Vec<EarlySession>>>);
 
@@ -35,23 +36,31 @@ struct EarlySession {
 impl EarlyPresence {
     /// Records available presence that `node` has sent for `session`.
     pub(super) fn on_available(&self, cx: &Context, node: u64, session: &Jid) {
-        if is_listed(cx, node, session) {
-            return;
+        if !is_listed(cx, node, session) {
+            self.watch(node, session);
         }
+    }
+
+    fn watch(&self, node: u64, session: &Jid) {
         let mut early = self.0.lock();
         let sessions = early.entry(session.to_bare()).or_default();
-        if !sessions.iter().any(|known| known.node == node && known.jid == *session) {
-            sessions.push(EarlySession {
+        match sessions.iter_mut().find(|it| it.node == node && it.jid == *session) {
+            Some(known) => known.since = Instant::now(),
+            None => sessions.push(EarlySession {
                 jid: session.clone(),
                 node,
                 since: Instant::now(),
                 hidden_from: BTreeSet::new(),
-            });
+            }),
         }
     }
 
     /// Records unavailable presence for a bare or full JID, sent by `peer` or, if that is `None`, by this node.
     pub(super) fn on_unavailable(&self, peer: Option<u64>, jid: &Jid, viewer: AccountId) {
+        // The full JID can be available again while its old entry is still listed, and be hidden once that is removed.
+        if let Some(node) = peer {
+            self.watch(node, jid);
+        }
         for session in self.0.lock().get_mut(&jid.to_bare()).into_iter().flatten() {
             if peer != Some(session.node) && (jid.is_bare() || session.jid == *jid) {
                 session.hidden_from.insert(viewer.get());
@@ -63,8 +72,11 @@ impl EarlyPresence {
     pub(super) fn restore(&self, cx: &Context) {
         let mut by_viewer: HashMap<i64, Vec<Gap>> = HashMap::new();
         self.0.lock().retain(|_, sessions| {
-            for session in sessions.extract_if(.., |session| is_listed(cx, session.node, &session.jid)) {
-                for viewer in session.hidden_from {
+            for session in sessions.iter_mut() {
+                if session.hidden_from.is_empty() || !is_listed(cx, session.node, &session.jid) {
+                    continue;
+                }
+                for viewer in take(&mut session.hidden_from) {
                     let gap = Gap::Presence(session.jid.to_string());
                     by_viewer.entry(viewer).or_default().push(gap);
                 }
