@@ -6,8 +6,7 @@ use protocol::Jid;
 use router::{Context, Gap, Session};
 
 use crate::contact::audience::{
-    broadcast, fetch_presence, hide_from_former_watchers, hide_session, may_see, send_to_session, show_local_presence,
-    unavailable,
+    broadcast, fetch_presence, hide_from_former_watchers, hide_session, may_see, probe, send_to_session, unavailable,
 };
 
 pub(super) async fn fill(cx: &Context, session: &Session, gap: &Gap) {
@@ -45,7 +44,7 @@ pub(super) async fn fill(cx: &Context, session: &Session, gap: &Gap) {
             None => cx.resync().gaps.add(&session.jid, session.account.id, [gap.clone()]),
         },
         Gap::Presence(_) => fetch(cx, session, &jid).await,
-        Gap::Probe(_) if may_see(account, &jid) => show_local_presence(cx, account, &jid).await,
+        Gap::Probe(_) => super::handle_node_probe(cx, account, probe(&jid)).await,
         Gap::Hide(_) => hide_session(cx, session, &jid).await,
         Gap::Viewer(_) => {
             session.viewers.add([&jid]);

@@ -3,6 +3,7 @@
 use std::{
     future::ready,
     sync::{Arc, Mutex},
+    time::Duration,
 };
 
 use protocol::{Condition, Kind, PresenceType, Stanza, ns, xep::avatar::Avatar};
@@ -13,6 +14,7 @@ use testkit::{
     test_cluster::ClusterHarness,
     test_router::{Client, jid},
 };
+use tokio::time::{sleep, timeout};
 
 async fn resync(cluster: &ClusterHarness, node: u64) {
     let cx = cluster.harness(node).router.context();
@@ -470,10 +472,84 @@ async fn presence_hidden_while_the_directory_is_behind_is_restored() {
 }
 
 #[tokio::test]
+async fn presence_hidden_between_directory_entries_of_one_jid_is_restored() {
+    let cluster = ClusterHarness::open(2).await;
+    let harness = cluster.harness(1);
+    let orchard = "romeo@localhost/orchard";
+    harness.make_contacts("juliet@localhost", "romeo@localhost").await;
+    let predecessor = harness.online(orchard).await;
+    let mut desk = cluster.harness(2).online("juliet@localhost/desk").await;
+    cluster.settle().await;
+
+    // The successor's presence arrives while node 2 still lists the predecessor.
+    cluster.delay_directory(2);
+    predecessor.leaves().await;
+    let _successor = harness.online(orchard).await;
+    cluster.settle().await;
+    let cx = cluster.harness(2).router.context();
+    while cx.is_bound(&jid(orchard)) {
+        assert!(cluster.apply_directory_change(2));
+    }
+    let gap = Gap::Departure(orchard.to_owned());
+    cx.resync().gaps.add(&desk.session.jid, desk.session.account.id, [gap]);
+    resync(&cluster, 2).await;
+    cluster.settle().await;
+    desk.skips();
+
+    cluster.catch_up_directory(2);
+    resync(&cluster, 2).await;
+    cluster.settle().await;
+    let presence = desk.next_stanza().expect("the presence should be fetched again");
+    assert_eq!(presence.from, Some(jid(orchard)));
+    assert_eq!(presence.kind, Kind::Presence(PresenceType::Available));
+}
+
+#[tokio::test]
+async fn missed_probe_is_answered_once_its_sender_is_listed() {
+    let cluster = ClusterHarness::open(2).await;
+    let harness = cluster.harness(1);
+    harness.make_contacts("juliet@localhost", "romeo@localhost").await;
+    let romeo = cluster.harness(2).online("romeo@localhost/orchard").await;
+    cluster.settle().await;
+
+    cluster.delay_directory(2);
+    let mut desk = harness.client("juliet@localhost/desk").await;
+    let cx = cluster.harness(2).router.context();
+    let gap = Gap::Probe(desk.session.jid.to_string());
+    cx.resync()
+        .gaps
+        .add(&romeo.session.jid, romeo.session.account.id, [gap]);
+    resync(&cluster, 2).await;
+    cluster.settle().await;
+    desk.receives_nothing();
+
+    cluster.catch_up_directory(2);
+    let answer = async {
+        loop {
+            cluster.settle().await;
+            match desk.next_stanza() {
+                Some(presence) => break presence,
+                None => sleep(Duration::from_millis(10)).await,
+            }
+        }
+    };
+    let presence = timeout(Duration::from_secs(20), answer).await;
+    let presence = presence.expect("the probe should be answered");
+    assert_eq!(presence.from, Some(romeo.session.jid.clone()));
+}
+
+#[tokio::test]
 async fn moved_session_learns_that_remote_resource_left() {
     let cluster = ClusterHarness::open(3).await;
-    let phone = cluster.harness(1).online("juliet@localhost/phone").await;
+    let mut phone = cluster.harness(1).online("juliet@localhost/phone").await;
+    phone
+        .sends("<presence type='subscribe' to='paris@elsewhere.example'/>")
+        .await;
+    let approval = Stanza::presence(PresenceType::Subscribed).from(jid("paris@elsewhere.example"));
+    let router = &cluster.harness(1).router;
+    router.route(approval.to(jid("juliet@localhost"))).await;
     cluster.settle().await;
+    assert!(phone.session.account.can_see_presence("paris@elsewhere.example"));
 
     cluster.cut(3, 1);
     let departure = Stanza::presence(PresenceType::Unavailable).from(jid("paris@elsewhere.example/tomb"));
@@ -485,6 +561,74 @@ async fn moved_session_learns_that_remote_resource_left() {
 
     let is_departure = |stanza: Stanza| stanza.kind == departure.kind && stanza.from == departure.from;
     assert!(std::iter::from_fn(|| moved.next_stanza()).any(is_departure));
+}
+
+/// Sends `presence` from node 3, so that it reaches node 1 after Juliet's phone has moved from there to node 2. Returns
+/// whether the phone ends up seeing `sender` as available.
+async fn is_seen_after_move(cluster: &ClusterHarness, sender: &str, presence: impl Future<Output = ()>) -> bool {
+    let phone = cluster.harness(1).online("juliet@localhost/phone").await;
+    cluster.settle().await;
+
+    cluster.cut(3, 1);
+    presence.await;
+    let mut moved = cluster.resume(&phone, 1, 2).await;
+    cluster.heal(3, 1);
+    resync_after_move(cluster).await;
+
+    let from_sender = std::iter::from_fn(|| moved.next_stanza()).filter(|stanza| stanza.from == Some(jid(sender)));
+    from_sender.last().map(|stanza| stanza.kind) == Some(Kind::Presence(PresenceType::Available))
+}
+
+#[tokio::test]
+async fn moved_session_receives_directed_presence_unless_it_was_withdrawn() {
+    let block = format!(
+        "<iq type='set' id='b'><block xmlns='{}'><item jid='juliet@localhost'/></block></iq>",
+        ns::BLOCKING
+    );
+    for to in ["juliet@localhost", "juliet@localhost/phone"] {
+        let withdrawal = format!("<presence type='unavailable' to='{to}'/>");
+        for (afterwards, is_seen) in [
+            ("<presence/>", true),
+            (&withdrawal, false),
+            ("<presence type='unavailable' to='juliet@localhost'/>", false),
+            (&block, false),
+        ] {
+            let cluster = ClusterHarness::open(3).await;
+            let sender = "paris@localhost/tomb";
+            let mut paris = cluster.harness(3).online(sender).await;
+            let presence = async {
+                paris.sends(&format!("<presence to='{to}'/>")).await;
+                paris.sends(afterwards).await;
+            };
+            let actual = is_seen_after_move(&cluster, sender, presence).await;
+            assert_eq!(actual, is_seen, "{to}, then {afterwards}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn moved_session_receives_directed_presence_from_remote_server() {
+    use PresenceType::{Available, Unavailable};
+
+    for (to, kinds, is_seen) in [
+        ("juliet@localhost", &[Available][..], true),
+        ("juliet@localhost/phone", &[Available], true),
+        ("juliet@localhost/desk", &[Available], false),
+        ("juliet@localhost", &[Available, Unavailable], false),
+        ("juliet@localhost", &[Unavailable, Available], true),
+    ] {
+        let cluster = ClusterHarness::open(3).await;
+        let _desk = cluster.harness(1).online("juliet@localhost/desk").await;
+        let sender = "paris@elsewhere.example/tomb";
+        let presence = async {
+            for kind in kinds {
+                let stanza = Stanza::presence(*kind).from(jid(sender)).to(jid(to));
+                cluster.harness(3).router.route(stanza).await;
+            }
+        };
+        let actual = is_seen_after_move(&cluster, sender, presence).await;
+        assert_eq!(actual, is_seen, "{kinds:?} to {to}");
+    }
 }
 
 /// Polls a future once, and expects it to suspend.
