@@ -266,7 +266,8 @@ impl<'a> Index<'a> {
         };
         (1..=self.nodes).filter(|other| *other != node).all(|other| {
             self.faults.iter().any(|(fault, active)| {
-                let is_down = earlier.contains(&active.start) && isolation.start < active.end + STARTUP_TIME;
+                let restarted_at = active.end.saturating_add(STARTUP_TIME);
+                let is_down = earlier.contains(&active.start) && isolation.start < restarted_at;
                 *fault == Fault::Shutdown(other) && is_down && !has_served(other, active.start)
             })
         })
