@@ -44,6 +44,8 @@ impl EarlyPresence {
     fn watch(&self, node: u64, session: &Jid) {
         let mut early = self.0.lock();
         let sessions = early.entry(session.to_bare()).or_default();
+        // `restore` does not run during a database outage, when an account could otherwise add an entry per logout.
+        sessions.retain(|it| !it.hidden_from.is_empty() || it.since.elapsed() < MAX_DIRECTORY_LAG);
         match sessions.iter_mut().find(|it| it.node == node && it.jid == *session) {
             Some(known) => known.since = Instant::now(),
             None => sessions.push(EarlySession {
