@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use protocol::{Jid, Kind, PresenceType, Stanza, StanzaError, ns};
 
-use crate::{PipelinePoint, Router, RoutingState, Session, resync::presence::resend_if_moved};
+use crate::{Account, PipelinePoint, Router, RoutingState, Session, resync::presence::resend_if_moved};
 
 /// Routes presence to its recipient's sessions, or to the feature that handles its type.
 pub(crate) async fn route_inbound(router: &Arc<Router>, flow: &mut RoutingState<'_>) -> Result<(), StanzaError> {
@@ -75,21 +75,26 @@ async fn deliver_to_sessions(router: &Arc<Router>, flow: &mut RoutingState<'_>, 
 }
 
 /// Queues presence from a peer for a session that has just moved away. The transfer forwards it in order with the
-/// session's other late stanzas.
+/// session's other late stanzas. Returns `false` if a stage or the inbox's limits dropped it.
 pub(crate) async fn deliver_to_moved(
     router: &Arc<Router>,
     session: &Session,
     presence: Stanza,
-) -> Result<(), StanzaError> {
+) -> Result<bool, StanzaError> {
     let mut flow = RoutingState::new(presence, None);
     flow.local_only = true;
-    if router.run_recipient_stages(&mut flow, &session.account).await?
+    let is_admitted = router.run_recipient_stages(&mut flow, &session.account).await?
         && router.run_stages(PipelinePoint::Presence, &mut flow).await?
-        && router.admission.admit(session, &flow.stanza).is_continue()
-    {
+        && router.admission.admit(session, &flow.stanza).is_continue();
+    if is_admitted {
         router.forwarder.send_to_session(session, flow.take_stanza());
     }
-    Ok(())
+    Ok(is_admitted)
+}
+
+/// Returns whether `account` receives the presence broadcasts of `sender`, so that a probe can fetch them again.
+pub(crate) fn is_watching(account: &Account, sender: &Jid) -> bool {
+    sender.bare_str() == account.jid.as_str() || account.can_see_presence(sender.bare_str())
 }
 
 /// Returns whether the presence comes from a remote server or a component.

@@ -337,7 +337,7 @@ impl Inbound {
             return false;
         };
         let account = &session.account;
-        let is_contact = from.bare_str() == account.jid.as_str() || account.can_see_presence(from.bare_str());
+        let is_contact = presence::is_watching(account, from);
         // The link must not wait for a reload, and a stale blocklist could let a blocked sender through.
         let has_profile = account.loaded_profile().is_some() && account.is_fresh();
         // The session that stays behind is marked unavailable, so ask the directory.
@@ -348,7 +348,7 @@ impl Inbound {
         }
 
         let delivery = presence::deliver_to_moved(router, &session, stanza.clone().to(to.clone()));
-        Box::pin(delivery).await.is_ok()
+        matches!(Box::pin(delivery).await, Ok(true))
     }
 
     /// Returns whether an unavailable presence is stale because a new session with the same full JID is available on a
@@ -463,7 +463,7 @@ async fn route_presence(cx: Context, node: u64, viewers: Sessions, stanza: Stanz
         return;
     }
     let account = &first.account;
-    let is_contact = from.bare_str() == account.jid.as_str() || account.can_see_presence(from.bare_str());
+    let is_contact = presence::is_watching(account, from);
     match stanza.kind {
         Kind::Presence(PresenceType::Available) if is_contact => {
             cx.resync().presence.on_available(&cx, node, from, account.id);

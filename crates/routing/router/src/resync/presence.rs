@@ -16,7 +16,10 @@ use storage::AccountId;
 use tokio::time::Instant;
 
 use super::{Gap, early_presence::EarlyPresence};
-use crate::{Context, Router, Session, presence::is_from_room};
+use crate::{
+    Context, Router, Session,
+    presence::{is_from_room, is_watching},
+};
 
 /// Maximum number of viewers tracked per remote session. The others still learn that a visible session was lost.
 const MAX_VIEWERS: usize = 256;
@@ -198,14 +201,18 @@ pub(crate) fn resend_if_moved(router: &Arc<Router>, session: &Session, presence:
 /// Returns the gaps that take the place of a presence stanza that did not reach its session, or `None` if it can be
 /// routed again.
 ///
-/// Routing a broadcast again would overwrite newer presence on the account's other sessions, and routing a subscription
-/// stanza again would undo newer changes to the roster.
+/// Routing a broadcast again would overwrite newer presence on the account's other sessions, as would a probe response on
+/// a later session with the same full JID. Routing a subscription stanza again would undo newer changes to the roster.
 pub(crate) fn gaps_for_undelivered(cx: &Context, stanza: &Stanza) -> Option<Vec<Gap>> {
     let (Kind::Presence(kind), Some(from), Some(to)) = (stanza.kind, &stanza.from, &stanza.to) else {
         return None;
     };
     match kind {
-        PresenceType::Available | PresenceType::Unavailable => to.is_bare().then(|| gaps_for_presence(cx, stanza)),
+        PresenceType::Available | PresenceType::Unavailable => {
+            let recipient = cx.router.accounts().get_cached(to.bare_str());
+            let is_from_contact = !is_from_room(stanza) && recipient.is_some_and(|it| is_watching(&it, from));
+            (to.is_bare() || is_from_contact).then(|| gaps_for_presence(cx, stanza))
+        }
         PresenceType::Subscribe => Some(vec![Gap::SubscriptionRequest(from.bare_str().to_owned())]),
         PresenceType::Subscribed | PresenceType::Unsubscribe | PresenceType::Unsubscribed => {
             Some(vec![Gap::RosterItem(from.bare_str().to_owned())])

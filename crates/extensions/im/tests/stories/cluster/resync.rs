@@ -410,6 +410,45 @@ async fn presence_that_never_reached_a_failed_node_is_not_sent_to_other_devices(
 }
 
 #[tokio::test]
+async fn probe_response_that_never_reached_a_failed_node_is_not_sent_to_a_later_session() {
+    for sender in ["romeo@localhost/orchard", "juliet@localhost/desk"] {
+        for (update, is_available) in [
+            ("<presence><status>new</status></presence>", true),
+            ("<presence type='unavailable'/>", false),
+        ] {
+            let cluster = ClusterHarness::open(3).await;
+            let harness = cluster.harness(1);
+            harness.make_contacts("juliet@localhost", "romeo@localhost").await;
+            let mut contact = harness.client(sender).await;
+            contact.sends("<presence><status>old</status></presence>").await;
+            cluster.settle().await;
+            let mut phone = cluster.harness(2).client("juliet@localhost/phone").await;
+            phone.sends("<presence/>").await;
+            cluster.settle().await;
+
+            // The transfer carries the unread response to the phone's probe, and never arrives.
+            cluster.cut(2, 3);
+            let moved = cluster.resume_unsettled(&phone, 2, 3).await;
+            cluster.settle().await;
+            moved.leaves().await;
+            contact.sends(update).await;
+            let mut successor = harness.client("juliet@localhost/phone").await;
+            successor.sends("<presence/>").await;
+            cluster.settle().await;
+            cluster.kill(3).await;
+            cluster.settle().await;
+
+            let statuses: Vec<String> = std::iter::from_fn(|| successor.next_stanza())
+                .filter(|stanza| stanza.from == Some(jid(sender)))
+                .filter_map(|stanza| Some(stanza.find("status", ns::CLIENT)?.text()))
+                .collect();
+            assert!(statuses.iter().all(|it| it == "new"), "{sender}: {statuses:?}");
+            assert_eq!(!statuses.is_empty(), is_available, "{sender}");
+        }
+    }
+}
+
+#[tokio::test]
 async fn subscription_change_that_never_reached_a_failed_node_is_not_applied_again() {
     let cluster = ClusterHarness::open(3).await;
     let harness = cluster.harness(1);
@@ -629,6 +668,21 @@ async fn moved_session_receives_directed_presence_from_remote_server() {
         let actual = is_seen_after_move(&cluster, sender, presence).await;
         assert_eq!(actual, is_seen, "{kinds:?} to {to}");
     }
+}
+
+#[tokio::test]
+async fn moved_session_learns_that_a_stranger_left_even_if_the_stranger_is_over_its_quota() {
+    let cluster = ClusterHarness::open(3).await;
+    let sender = "paris@elsewhere.example/tomb";
+    let router = &cluster.harness(3).router;
+    let presence = async {
+        let flood = std::iter::repeat_n(PresenceType::Available, 1000);
+        for kind in flood.chain([PresenceType::Unavailable]) {
+            let stanza = Stanza::presence(kind).from(jid(sender));
+            router.route(stanza.to(jid("juliet@localhost"))).await;
+        }
+    };
+    assert!(!is_seen_after_move(&cluster, sender, presence).await);
 }
 
 /// Polls a future once, and expects it to suspend.
