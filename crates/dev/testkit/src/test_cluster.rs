@@ -114,6 +114,8 @@ impl ClusterHarness {
     }
 
     /// Adds a router to the cluster as `node`. The router need not belong to one of the harnesses.
+    ///
+    /// If one of the node's links is cut, this completes only once the link is healed and its frames are delivered.
     pub async fn join_router(&self, node: u64, router: &Arc<Router>) {
         self.rooms.add_node(node);
         let (sender, active) = watch::channel(true);
@@ -134,7 +136,9 @@ impl ClusterHarness {
             network,
             active,
         };
-        router.join(Arc::new(endpoint), unsent).await;
+        let handshake = self.network.deliver_frames_on(|from, to| from == node || to == node);
+        // The join must be polled first, because it starts the handshake.
+        tokio::join!(biased; router.join(Arc::new(endpoint), unsent), handshake);
     }
 
     /// Makes a node leave the cluster and continue standalone. Its undelivered frames are handed back to it.

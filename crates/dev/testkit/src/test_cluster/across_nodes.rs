@@ -200,7 +200,10 @@ impl StoryCluster {
         if let Some(remote_servers) = remote_servers {
             node.router.services().set_remote(Arc::new(remote_servers));
         }
+        // The join delivers its own handshake.
+        let delivering = self.delivery_lock.lock().await;
         self.cluster.join_router(u64::from(number), &node.router).await;
+        drop(delivering);
         if let Some(rooms) = self.rooms.get() {
             rooms.serve(&node, &room_feature).await;
         }

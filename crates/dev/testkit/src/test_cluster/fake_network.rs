@@ -145,13 +145,18 @@ fn decrement(remaining: &mut HashMap<u64, u32>, node: u64) -> bool {
 impl FakeNetwork {
     /// Delivers the queued frames without waiting for the work they trigger.
     pub(crate) async fn deliver_frames(&self) {
-        while let Some((from, to, router, frame)) = self.pop_frame() {
+        self.deliver_frames_on(|_, _| true).await;
+    }
+
+    /// Like [`Self::deliver_frames`], for the links `(from, to)` that match `is_selected`.
+    pub(super) async fn deliver_frames_on(&self, is_selected: impl Fn(u64, u64) -> bool) {
+        while let Some((from, to, router, frame)) = self.pop_frame(&is_selected) {
             self.while_member(to, Box::pin(router.on_message(from, frame))).await;
         }
     }
 
-    /// Pops a frame from an uncut link, returning `(from, to, target router, frame)`.
-    pub(super) fn pop_frame(&self) -> Option<(u64, u64, Arc<Router>, Bytes)> {
+    /// Pops a frame from a selected link that is not cut, returning `(from, to, target router, frame)`.
+    fn pop_frame(&self, is_selected: impl Fn(u64, u64) -> bool) -> Option<(u64, u64, Arc<Router>, Bytes)> {
         let mut state = self.state.lock();
         let State {
             frames,
@@ -161,7 +166,7 @@ impl FakeNetwork {
         } = &mut *state;
         let ((from, to), queue) = frames
             .iter_mut()
-            .find(|(pair, queue)| !queue.is_empty() && !cut_links.contains(pair))?;
+            .find(|(pair, queue)| !queue.is_empty() && !cut_links.contains(pair) && is_selected(pair.0, pair.1))?;
         let router = routers.get(to)?.upgrade()?;
         Some((*from, *to, router, queue.pop_front()?))
     }
