@@ -117,6 +117,7 @@ mod regressions {
         presence_ahead_of_its_directory_entry_stays_visible: "147366",
         only_registered_node_serves_in_isolation: "147958 149463",
         session_that_moves_answers_a_deferred_probe: "150959",
+        rejoin_during_partial_partition_keeps_order: "201401",
     }
 }
 

@@ -17,7 +17,10 @@ use bytes::Bytes;
 use parking_lot::{Mutex, RwLockReadGuard};
 use protocol::Jid;
 use storage::{LogId, Storage};
-use tokio::{sync::Notify, time::Instant};
+use tokio::{
+    sync::{Notify, watch},
+    time::Instant,
+};
 
 use super::{
     Peers, RemoteSessions, Standalone,
@@ -44,6 +47,8 @@ pub struct ClusterState {
     on_replaced: Notify,
     /// Number of live [`ResyncFence`]s.
     resync_fences: AtomicUsize,
+    /// Whether every peer has answered this node's [`Frame::Hello`] or is gone.
+    is_welcomed: watch::Sender<bool>,
     /// Sessions on other nodes.
     pub(crate) remote_sessions: RemoteSessions,
     pub(crate) storage: Storage,
@@ -80,6 +85,7 @@ impl ClusterState {
             epoch: AtomicU64::new(0),
             on_replaced: Notify::new(),
             resync_fences: AtomicUsize::new(0),
+            is_welcomed: watch::Sender::new(true),
             remote_sessions: RemoteSessions::default(),
             storage,
             after_commit: Mutex::default(),
@@ -94,6 +100,26 @@ impl ClusterState {
     /// Returns the current cluster membership.
     pub fn peers(&self) -> Arc<dyn Peers> {
         Arc::clone(&self.peers.load())
+    }
+
+    /// Like [`Self::peers`], but first waits until each peer has answered this node's [`Frame::Hello`] or is gone.
+    ///
+    /// Sessions must be published through these peers. A node that has not received the `Hello` acquires and releases
+    /// account locks without this one, so its successor's messages could overtake those that it sends here.
+    pub(super) async fn welcoming_peers(&self) -> Arc<dyn Peers> {
+        loop {
+            // A join clears the flag before it replaces the peers, so they must be read first.
+            let peers = self.peers();
+            if *self.is_welcomed.borrow() {
+                return peers;
+            }
+            // This fails only if the sender is dropped, and `self` owns it.
+            let _ = self.is_welcomed.subscribe().wait_for(|is_welcomed| *is_welcomed).await;
+        }
+    }
+
+    pub(crate) fn set_welcomed(&self, is_welcomed: bool) {
+        self.is_welcomed.send_replace(is_welcomed);
     }
 
     /// Replaces the peers. Returns the number of replacements so far.

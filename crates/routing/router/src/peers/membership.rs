@@ -176,6 +176,8 @@ impl Router {
         self.transfers.on_transfer_targets_gone(self, &[], |_| true);
         self.transfers.on_transfer_sources_gone(self, |_| true);
         self.broken_streams.on_joined();
+        // No session can be published before then, so a node that was fenced stays inactive meanwhile.
+        self.cluster_state().welcoming_peers().await;
         if let Some(_fence) = fence {
             self.membership.resync_after_rejoin(self, epoch).await;
             self.sequencer.resubmit(self, epoch).await;
@@ -349,8 +351,12 @@ impl Membership {
     async fn republish(&self, session: &Arc<Session>, epoch: u64, is_up_to_date: bool) -> PublishResult {
         let mut attempts = 0;
         while attempts < PUBLISH_ATTEMPTS {
+            let peers = self.cluster_state.welcoming_peers().await;
+            if !self.cluster_state.is_current(epoch) {
+                return PublishResult::Superseded;
+            }
             let entry = session.entry();
-            match self.cluster_state.peers().publish(entry.clone()).await {
+            match peers.publish(entry.clone()).await {
                 _ if !self.cluster_state.is_current(epoch) => return PublishResult::Superseded,
                 Ok(()) => {
                     self.session_table.sync_published(session, &entry).await;

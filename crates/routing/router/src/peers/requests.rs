@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use base::rpc::RpcError;
 use protocol::{Condition, Jid, StanzaError, StreamCondition, StreamError};
 use storage::LogId;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout_at};
 
 use super::{
     PublishError, SessionEntry,
@@ -114,8 +114,11 @@ impl SessionTable {
         let deadline = Instant::now() + REJOIN_TIMEOUT;
         // The self-test session is never published: peers send it nothing and must not count it.
         while !self.cluster_state.is_standalone() && !session.account.is_self_test {
+            let Ok(peers) = timeout_at(deadline, self.cluster_state.welcoming_peers()).await else {
+                return Err(Err(cluster_unavailable()));
+            };
             let entry = session.entry();
-            match self.cluster_state.peers().publish(entry.clone()).await {
+            match peers.publish(entry.clone()).await {
                 Ok(()) => return Ok(()),
                 // A concurrent join has already published this session.
                 Err(PublishError::Taken(other)) if other.is_same(&entry) => return Ok(()),

@@ -193,7 +193,12 @@ impl SessionTransfers {
             .wait_for_senders(session.jid.bare_str());
         // Recheck the login. If access was revoked while the session was in transit, both nodes may have missed it.
         self.resync.request(storage::Invalidation::Access(account.id));
-        match self.cluster_state.peers().replace(&entry, session.entry()).await {
+        let replaced = match tokio::time::timeout(REQUEST_TIMEOUT, self.cluster_state.welcoming_peers()).await {
+            Ok(peers) => peers.replace(&entry, session.entry()).await,
+            // Nothing was proposed, so the session stays with its old node.
+            Err(_) => Err(PublishError::Ended),
+        };
+        match replaced {
             Ok(()) => {
                 self.announce_takeover(router, &entry, &session, has_stream);
                 account.push_ledger.add_recent(recent_changes);

@@ -101,7 +101,7 @@ impl Locks {
     /// `is_writing` withholds grants while this node is storing a message without the lock.
     pub(super) fn update(&mut self, account: &Jid, is_wanted: bool, is_writing: bool) {
         match (is_wanted, self.is_requested(account)) {
-            (true, false) if self.unsynced.is_empty() => self.request(account),
+            (true, false) if self.is_synced() => self.request(account),
             (false, true) => self.release(account),
             _ => {}
         }
@@ -212,6 +212,11 @@ impl Locks {
         self.unsynced.remove(&node);
     }
 
+    /// Returns whether all peers have reported their requests, and therefore know of this node.
+    pub(super) fn is_synced(&self) -> bool {
+        self.unsynced.is_empty()
+    }
+
     /// Forgets a dead peer, and returns the accounts that it had requested and that still have other requests.
     pub(super) fn remove_peer(&mut self, node: u64) -> Vec<Jid> {
         self.peers.remove(&node);
@@ -260,7 +265,7 @@ impl Locks {
 
     /// Returns whether no node holds the lock, and none can acquire it without a new grant from this one.
     pub(super) fn is_free(&self, account: &Jid) -> bool {
-        self.unsynced.is_empty() && !self.queues.contains_key(account)
+        self.is_synced() && !self.queues.contains_key(account)
     }
 
     pub(super) fn is_requested(&self, account: &Jid) -> bool {

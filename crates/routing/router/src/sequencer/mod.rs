@@ -339,6 +339,7 @@ impl Sequencer {
     pub(crate) fn on_welcome(&self, router: &Arc<Router>, node: u64) {
         let mut state = self.state.lock();
         state.locks.set_synced(node);
+        router.cluster_state.set_welcomed(state.locks.is_synced());
         state.advance_all(router);
     }
 
@@ -364,6 +365,7 @@ impl Sequencer {
         for account in state.locks.remove_peer(node) {
             state.advance(router, &account);
         }
+        router.cluster_state.set_welcomed(state.locks.is_synced());
         state.advance_all(router);
     }
 
@@ -376,6 +378,7 @@ impl Sequencer {
             let _ = peers.send(*node, frame::encode(&Frame::Hello));
         }
         let former_peers = mem::replace(&mut state.locks, Locks::new(peers.me(), &nodes)).into_peers();
+        router.cluster_state.set_welcomed(state.locks.is_synced());
         let is_dissolving = peers.is_standalone() && !state.is_departing && !former_peers.is_empty();
         state.dissolution = is_dissolving.then(|| Dissolution::start(router.storage.clone(), former_peers));
         state.peers = peers;

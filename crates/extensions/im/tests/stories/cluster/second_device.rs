@@ -179,6 +179,51 @@ async fn turn_that_outlives_lease_does_not_skip_next_sequencers_message() {
 }
 
 #[tokio::test]
+async fn peer_that_has_not_heard_from_a_joining_node_is_not_overtaken() {
+    let cluster = ClusterHarness::open(3).await;
+    let mercutio = cluster.harness(1).online("mercutio@localhost/street").await;
+    let romeo = cluster.harness(2).online(ROMEO).await;
+    let mut senders = [mercutio, romeo];
+    let mut phone = cluster.harness(3).online(PHONE).await;
+    let mut desk = desk(&cluster, 3).await;
+    // This rules out a replay, which would sort the messages that are still in the offline queue.
+    desk.sends("<presence><priority>-1</priority></presence>").await;
+    cluster.fence(3, true);
+    cluster.expel(3).await;
+    cluster.settle().await;
+
+    // If node 2 found Juliet in the session directory now, it would take her lock without asking node 3.
+    cluster.cut(2, 3);
+    cluster.cut(3, 2);
+    cluster.delay_requests(3, true);
+    let chat = async {
+        for (sender, id) in [(0, "first"), (1, "second"), (0, "third")] {
+            let message = format!("<message type='chat' id='{id}' to='juliet@localhost'><body>Hi</body></message>");
+            run_briefly(&cluster).await;
+            senders[sender].sends_without_waiting(&message).await;
+        }
+        run_briefly(&cluster).await;
+        cluster.heal(2, 3);
+        cluster.heal(3, 2);
+        cluster.deliver_frames().await;
+        cluster.delay_requests(3, false);
+    };
+    tokio::join!(cluster.join(3), chat);
+
+    for device in [&mut desk, &mut phone] {
+        assert_eq!(receive(&cluster, device, 3).await, ["first", "second", "third"]);
+    }
+}
+
+/// Lets the nodes make progress in a state in which they cannot settle.
+async fn run_briefly(cluster: &ClusterHarness) {
+    for _ in 0..20 {
+        sleep(Duration::from_millis(10)).await;
+        cluster.deliver_frames().await;
+    }
+}
+
+#[tokio::test]
 async fn gap_is_filled_completely_or_ends_the_stream() {
     // The copies of 30 such messages exceed the space that a session's inbox guarantees.
     let body = "a".repeat(50_000);
