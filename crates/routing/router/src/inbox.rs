@@ -240,7 +240,8 @@ impl Inbox {
         let mut state = self.state.lock();
         state.is_reading = false;
         let max_bytes = state.max_bytes();
-        while state.queue_bytes < max_bytes
+        while !state.is_closed
+            && state.queue_bytes < max_bytes
             && let Some(next) = state
                 .overflow
                 .pop_if(|row| loaded_messages.contains_key(&row) || removed.contains(&row))
@@ -390,11 +391,13 @@ impl State {
     }
 
     /// Appends an entry to the queue if it has space and nothing has overflowed, or to the overflow otherwise.
+    ///
+    /// A closing session still sends its queue, but rejects the older messages that this entry may have waited for. The
+    /// entry then stays in the overflow, so that the client's catch-up does not start after it.
     fn append(&mut self, entry: InboxEntry, capacity: usize) {
+        let fits = !self.is_closed && self.overflow.is_empty() && self.queue.len() < capacity;
         match entry {
-            InboxEntry::Stanza(delivery) if self.overflow.is_empty() && self.queue.len() < capacity => {
-                self.enqueue(delivery);
-            }
+            InboxEntry::Stanza(delivery) if fits => self.enqueue(delivery),
             entry => self.overflow.push(entry),
         }
     }

@@ -381,6 +381,42 @@ fn new_messages_are_held_until_replay_completes() {
 }
 
 #[test]
+fn closing_session_is_not_sent_messages_that_waited_for_older_ones() {
+    type Step = fn(&Inbox);
+    let waits: [(&str, Step, Step); 5] = [
+        ("gap", Inbox::hold_messages, Inbox::release_messages),
+        (
+            "replay",
+            |inbox| inbox.set_remaining(RemainingMessages::After(None)),
+            |inbox| inbox.set_remaining(RemainingMessages::Nothing),
+        ),
+        ("replayed row", Inbox::hold_messages, |inbox| {
+            inbox.replayed_up_to(LogId::from_raw(3));
+        }),
+        ("peer's backlog", Inbox::defer_remote, Inbox::release_deferred_remote),
+        (
+            "transfer",
+            |inbox| inbox.state.lock().deferred_direct = Some(DeferredQueue::default()),
+            Inbox::release_direct,
+        ),
+    ];
+    for (name, start_waiting, stop_waiting) in waits {
+        let inbox = Inbox::new(16);
+        inbox.push(row(1)).unwrap();
+        start_waiting(&inbox);
+        inbox.push_remote(row(3)).unwrap();
+
+        inbox.close(slow_reader_error());
+        assert!(inbox.push_replayed(row(2)).is_err());
+        stop_waiting(&inbox);
+        inbox.refill(HashMap::new());
+
+        assert_eq!(drain(&inbox).0, ["1"], "{name}");
+        assert_eq!(ids(inbox.close_and_take()), ["3"], "{name}");
+    }
+}
+
+#[test]
 fn unresponsive_peer_delays_new_messages_only_once() {
     let inbox = Inbox::new(16);
     let push_and_drain = |number: i64| {
