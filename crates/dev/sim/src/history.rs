@@ -60,6 +60,8 @@ pub(crate) enum Event {
     Acknowledged(MessageId),
     /// The sender got a stanza error with the given condition.
     Bounced(MessageId, String),
+    /// A node rejected this user's message. The bounce is lost if the sender's session ends first.
+    Rejected(MessageId, User),
     Received(Delivery),
 
     /// The workload has requested a lock, deletion, block or ban.
@@ -198,6 +200,7 @@ impl History {
                 Event::Sent { message, .. }
                 | Event::Acknowledged(message)
                 | Event::Bounced(message, _)
+                | Event::Rejected(message, _)
                 | Event::Received(Delivery { message, .. })
                 | Event::Archived { message, .. }
                 | Event::Emitted { message, .. } => description.contains(message),
@@ -310,6 +313,13 @@ impl Recorder {
     /// Adds a line from a node's log to the timeline. The line starts with its level and target.
     pub fn record_log(&self, node: Node, line: String) {
         self.record(Event::Logged(node, line));
+    }
+
+    /// Records that a node rejected the message with this `id`, if the bare JID `sender` belongs to the workload.
+    pub fn record_rejection(&self, id: &str, sender: &str) {
+        if let Some(user) = User::from_jid(sender) {
+            self.record(Event::Rejected(id.to_owned(), user));
+        }
     }
 
     pub(crate) fn record(&self, event: Event) {

@@ -1,9 +1,13 @@
-//! Copies the nodes' logs into the timeline, and counts the recovery paths that they mention.
+//! Copies the nodes' logs into the timeline, counts the recovery paths that they mention, and tells the checker about
+//! rejected messages.
 
 use std::fmt::{self, Write as _};
 
 use sim::Recorder;
-use tracing::{Event, Subscriber, field::Field};
+use tracing::{
+    Event, Subscriber,
+    field::{Field, Visit},
+};
 use tracing_subscriber::{Layer, layer::Context};
 
 use crate::environment::Environment;
@@ -25,6 +29,9 @@ pub(crate) const RECOVERY_PATHS: &[(&str, &str)] = &[
     ("stale room reloaded", "room differs from the database"),
 ];
 
+/// The log target under which a node reports each message that it rejects.
+pub(crate) const REJECTIONS_TARGET: &str = "router::rejections";
+
 pub(crate) struct ServerLog {
     pub(crate) environment: Environment,
     pub(crate) recorder: Recorder,
@@ -33,6 +40,13 @@ pub(crate) struct ServerLog {
 impl<S: Subscriber> Layer<S> for ServerLog {
     fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
         let metadata = event.metadata();
+        if metadata.target() == REJECTIONS_TARGET {
+            let mut rejection = Rejection::default();
+            event.record(&mut rejection);
+            self.recorder.record_rejection(&rejection.id, &rejection.sender);
+            return;
+        }
+
         let mut line = format!("{} {}:", metadata.level(), metadata.target());
         event.record(&mut |field: &Field, value: &dyn fmt::Debug| {
             // Writing to a `String` cannot fail.
@@ -50,4 +64,22 @@ impl<S: Subscriber> Layer<S> for ServerLog {
         }
         self.recorder.record_log(state.machine, line);
     }
+}
+
+#[derive(Default)]
+struct Rejection {
+    id: String,
+    sender: String,
+}
+
+impl Visit for Rejection {
+    fn record_str(&mut self, field: &Field, value: &str) {
+        match field.name() {
+            "id" => value.clone_into(&mut self.id),
+            "sender" => value.clone_into(&mut self.sender),
+            _ => {}
+        }
+    }
+
+    fn record_debug(&mut self, _: &Field, _: &dyn fmt::Debug) {}
 }

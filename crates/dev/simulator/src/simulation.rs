@@ -24,7 +24,7 @@ use crate::{
     network::Network,
     node::NodeHost,
     scenario::Scenario,
-    server_log::ServerLog,
+    server_log::{REJECTIONS_TARGET, ServerLog},
     world::{self, Process, World},
 };
 
@@ -85,6 +85,7 @@ fn simulate(scenario: &Scenario, launcher: &Launcher, connector: DirectTls) -> R
     let filter: Targets = format!("info,openraft=off,storage::migrate=warn,{}", scenario.log)
         .trim_end_matches(',')
         .parse()?;
+    let filter = filter.with_target(REJECTIONS_TARGET, tracing::Level::DEBUG);
     let _subscriber = tracing::subscriber::set_default(tracing_subscriber::registry().with(filter).with(log));
 
     let world = World {

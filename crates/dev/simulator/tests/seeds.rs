@@ -118,6 +118,9 @@ mod regressions {
         only_registered_node_serves_in_isolation: "147958 149463",
         session_that_moves_answers_a_deferred_probe: "150959",
         rejoin_during_partial_partition_keeps_order: "201401",
+        resend_after_lost_bounce: "205447",
+        lock_during_gap_fill_skips_no_message: "205529",
+        full_links_delay_login_into_outage: "205774",
     }
 }
 

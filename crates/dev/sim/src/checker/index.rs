@@ -57,6 +57,8 @@ pub(super) struct Message<'a> {
     /// Position of the ack in the history.
     ack: Option<usize>,
     bounces: Vec<Bounce>,
+    /// Whether a node reported a rejection, which the sender may not have received.
+    is_rejected: bool,
     pub(super) event_ids: BTreeSet<&'a str>,
 }
 
@@ -112,6 +114,7 @@ impl<'a> Index<'a> {
                     last_transmission: position,
                     ack: None,
                     bounces: Vec::new(),
+                    is_rejected: false,
                     event_ids: BTreeSet::new(),
                 });
             }
@@ -124,6 +127,10 @@ impl<'a> Index<'a> {
                 position,
                 is_temporary: error.starts_with("internal-server-error") || error.starts_with("resource-constraint"),
             }),
+            Event::Rejected(id, sender) => {
+                let message = self.messages.get_mut(id.as_str())?;
+                message.is_rejected |= message.from.user == *sender;
+            }
             Event::Emitted { event_id, message } => {
                 self.messages.get_mut(message.as_str())?.event_ids.insert(event_id);
             }
@@ -226,6 +233,15 @@ impl<'a> Index<'a> {
         self.faults(self.round(at).start.max(recovered.copied().unwrap_or_default())..at)
     }
 
+    /// Returns whether a login at `login` may have waited for a slow or silent peer until the database became unavailable.
+    pub(super) fn is_delayed_into_outage(&self, login: Duration) -> bool {
+        let mut delays = self
+            .faults
+            .iter()
+            .filter(|(fault, active)| (fault.slows_links() || fault.silences_node()) && active.contains(&login));
+        delays.any(|(_, delay)| self.faults(login..delay.end).into_iter().any(Fault::blocks_writes))
+    }
+
     /// Returns whether the database was down throughout `interval`.
     pub(super) fn is_database_down(&self, interval: Range<Duration>) -> bool {
         self.outages
@@ -311,7 +327,10 @@ impl<'a> Index<'a> {
 
     /// Returns whether `later` may be archived ahead of `earlier`, which the same device sent first.
     pub(super) fn may_overtake(&self, later: &Message<'_>, earlier: &Message<'_>) -> bool {
-        if !earlier.bounces.is_empty() || self.is_unclustered(earlier.sent_at) || self.may_be_lost(earlier) {
+        // A client that misses a bounce resends the message, by which time its later ones may have been stored.
+        let is_sent_in_between = later.first_transmission < earlier.last_transmission;
+        let has_bounced = !earlier.bounces.is_empty() || earlier.is_rejected && is_sent_in_between;
+        if has_bounced || self.is_unclustered(earlier.sent_at) || self.may_be_lost(earlier) {
             return true;
         }
 

@@ -359,6 +359,10 @@ impl Checker<'_> {
                 if is_offline_message && (is_outage(*at) || is_outage(logins[&delivery.device])) {
                     continue;
                 }
+                // A login waits for all peers before it reads them.
+                if is_offline_message && index.is_delayed_into_outage(logins[&delivery.device]) {
+                    continue;
+                }
                 // A login skips the messages that are in flight to another device, and inherits them if that one leaves.
                 if is_offline_message
                     && message.sent_at <= logins[&delivery.device]

@@ -205,6 +205,48 @@ fn archive_must_keep_send_order_unless_outage_meets_node_failure() {
 }
 
 #[test]
+fn resend_may_be_archived_late_only_if_a_node_rejected_it() {
+    // Message `b` is first sent before `a`, but delivered and archived after it.
+    let script = Script::one_message(TO_BOB)
+        .message(11, "b", Alice, TO_BOB)
+        .at(9, sent("b", Alice, TO_BOB))
+        .expect(&[ReorderedArchive]);
+    script
+        .clone()
+        .at(10, Event::Rejected("b".into(), Bob))
+        .expect(&[ReorderedArchive]);
+    script
+        .at(10, Event::Rejected("b".into(), Alice))
+        .expect(&[])
+        .without(&sent("b", Alice, TO_BOB))
+        .expect(&[ReorderedArchive])
+        .at(9, sent("b", Alice, TO_BOB))
+        .expect(&[ReorderedArchive]);
+}
+
+#[test]
+fn offline_message_may_be_overtaken_if_link_fault_delays_login_into_outage() {
+    let live = delivery("a", phone(Bob), TO_BOB);
+    let delayed = Delivery {
+        path: DeliveryPath::Delayed,
+        ..live.clone()
+    };
+    let late = Script::one_message(TO_BOB)
+        .message(13, "b", Alice, TO_BOB)
+        .without(&Event::Received(live))
+        .at(11, Event::LoggedIn(phone(Bob), 1))
+        .at(20, Event::Recovered)
+        .at(30, Event::Received(delayed));
+    let full_links = |script: Script| script.fault(Fault::FullLinks(2), 10, 14);
+    let outage = |script: Script, start| script.fault(Fault::DatabaseOutage, start, 19);
+
+    outage(full_links(late.clone()), 12).expect(&[]);
+    outage(full_links(late.clone()), 15).expect(&[ReorderedMessages]);
+    outage(late.clone(), 12).expect(&[ReorderedMessages]);
+    full_links(late).expect(&[ReorderedMessages]);
+}
+
+#[test]
 fn offline_message_may_be_overtaken_only_after_login_without_database() {
     let live = delivery("a", phone(Bob), TO_BOB);
     let delayed = Delivery {

@@ -119,6 +119,14 @@ impl Tracer {
     pub fn trace_rejection(&self, stanza: &Stanza, error: &StanzaError) {
         let trace = self.trace_for_message(stanza);
         let condition = error.condition.as_str();
+        if matches!(stanza.kind, Kind::Message(_))
+            && let Some(from) = &stanza.from
+            && let Some(id) = stanza.id.as_deref()
+        {
+            // The simulator reads this event by its target and field names.
+            tracing::debug!(target: "router::rejections", sender = from.bare_str(), id, condition, "message rejected");
+        }
+
         match &error.text {
             Some(text) if trace.is_recorded() => {
                 self.trace_step(trace, Step::Rejected, &format!("{condition}: {text}"));
