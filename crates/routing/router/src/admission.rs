@@ -18,7 +18,7 @@ use protocol::{Condition, Element, ErrorType, Jid, Kind, MessageType, PresenceTy
 
 use crate::{
     AbuseControl, ClusterState, Context, Core, Delivery, DeviceHooks, FilterResult, Forwarder, Router, Sender, Session,
-    Tracer, Trust, TrustPolicy, expects_response, inbox::ClassLimit,
+    Tracer, Trust, TrustPolicy, expects_response, inbox::ClassLimit, message_rules::is_transient,
 };
 
 const REMOTE_STRANGERS: ClassLimit = ClassLimit { soft: 6, hard: 12 };
@@ -104,25 +104,26 @@ impl Admission {
     /// Like [`Self::admit`], but removes the client from the room if a groupchat message is dropped.
     ///
     /// Otherwise, the client would never learn that it has missed a message. The removal notice lets it rejoin and
-    /// catch up from the room's archive.
+    /// catch up from the room's archive. Until it rejoins, it gets no newer message from that room, because its catch-up
+    /// would start there.
     pub(crate) fn admit_or_leave_room(&self, router: &Arc<Router>, session: &Session, stanza: &Stanza) -> FilterResult {
         if !self.device_hooks.should_deliver(session, stanza) {
             return FilterResult::Drop;
         }
+        let (Kind::Message(MessageType::Groupchat), Some(room)) = (stanza.kind, &stanza.from) else {
+            return self.admit(session, stanza);
+        };
+        if session.is_removed_from(room) {
+            return FilterResult::Drop;
+        }
         let decision = self.admit(session, stanza);
-        let is_missed = !decision.is_continue()
-            && stanza.kind == Kind::Message(MessageType::Groupchat)
-            && (stanza.has("body", ns::CLIENT) || stanza.has("subject", ns::CLIENT));
-        if !is_missed {
+        if decision.is_continue() || is_transient(stanza) {
             return decision;
         }
-        let Some(room) = &stanza.from else {
-            return decision;
-        };
 
         let is_in_room = |to: &Jid| !to.is_bare() && to.bare_str() == room.bare_str();
         for occupant in session.directed_recipients().into_iter().filter(is_in_room) {
-            session.remove_directed_presence(&occupant);
+            session.remove_from_room(&occupant);
             self.forwarder
                 .send_to_session(session, room_removal_presence(occupant.clone()).to(session.jid.clone()));
             let leave_presence = Stanza::presence(PresenceType::Unavailable).from(session.jid.clone());
@@ -131,6 +132,20 @@ impl Admission {
                 .spawn(async move { router.route(leave_presence.to(occupant)).await });
         }
         decision
+    }
+
+    /// Returns whether a carbon may be queued. `is_stored` means that the original is in the message log.
+    ///
+    /// Dropping such a carbon would leave a gap in the session's messages, so it may fill the inbox and close the
+    /// session instead. A stranger must not be able to do that.
+    pub(crate) fn admits_carbon(&self, session: &Session, carbon: &Stanza, is_stored: bool) -> bool {
+        let is_known = || {
+            let sender = self.trust_policy.effective_sender(&session.account, carbon);
+            !sender.trust.is_stranger()
+        };
+        session.inbox.is_nearly_empty(carbon.size())
+            || is_stored && is_known()
+            || self.admit(session, carbon).is_continue()
     }
 
     /// Flags a stored message as [from a stranger](Delivery::is_from_stranger), unless the inbox is nearly empty.

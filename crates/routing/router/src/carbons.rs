@@ -261,7 +261,7 @@ impl Carbons {
         let copy = copy_with_id(account, direction, message, row);
         let trace = Some(self.tracer.trace_for_account(account, message));
         for session in &recipients.local {
-            if !self.admission.admit(session, &copy).is_continue() {
+            if !self.admission.admits_carbon(session, &copy, row.is_some()) {
                 continue;
             }
             if direction == Carbon::Received && row.is_some_and(|row| !session.claim_for_carbon(row)) {

@@ -190,6 +190,45 @@ async fn client_that_would_miss_room_message_is_removed_and_notified() {
 }
 
 #[tokio::test]
+async fn room_delivers_nothing_between_missed_message_and_rejoin() {
+    const ROOM: &str = "all@rooms.example";
+    let reaction = "<reactions xmlns='urn:xmpp:reactions:0' id='1'><reaction>+</reaction></reactions>";
+    for content in ["<body>flood</body>", reaction] {
+        let (harness, _others, mut juliet) = victim(100).await;
+        juliet.sends(&join(&format!("{ROOM}/juliet"))).await;
+        let message = format!("<message type='groupchat' from='{ROOM}/romeo' to='{JULIET}'>{content}</message>");
+        for _ in 0..100 {
+            harness.inject(&message).await;
+        }
+        assert!(has(&read_all(&harness, &mut juliet).await, "code='333'"), "{content}");
+
+        harness.inject(&in_room(ROOM, "in transit")).await;
+        juliet.sends(&join(&format!("{ROOM}/juliet"))).await;
+        harness.inject(&in_room(ROOM, "after rejoin")).await;
+        let all = read_all(&harness, &mut juliet).await;
+        assert!(!has(&all, "in transit") && has(&all, "after rejoin"), "{all:?}");
+    }
+}
+
+#[tokio::test]
+async fn carbons_of_stored_messages_from_contact_have_no_gap() {
+    const MESSAGES: usize = 90;
+    let (harness, _others, mut juliet) = victim(100).await;
+    juliet
+        .sends("<iq type='set' id='c'><enable xmlns='urn:xmpp:carbons:2'/></iq>")
+        .await;
+    juliet.sends("<presence><priority>-1</priority></presence>").await;
+    read_all(&harness, &mut juliet).await;
+
+    let mut romeo = harness.client(ROMEO).await;
+    for number in 0..MESSAGES {
+        says(&mut romeo, "juliet@localhost", &number.to_string()).await;
+    }
+    let all = read_all(&harness, &mut juliet).await;
+    assert_eq!(all.iter().filter(|xml| xml.contains("<received")).count(), MESSAGES);
+}
+
+#[tokio::test]
 async fn repeated_iq_responses_cannot_force_client_out_of_room() {
     const ROOM: &str = "all@rooms.example";
     let (harness, others, mut juliet) = victim(320).await;

@@ -182,7 +182,7 @@ impl Inbound {
             let Ok(jid) = target.jid.parse::<Jid>() else { continue };
             if let Some(session) = self.transfers.find_session(target.generation, &jid)
                 && !position.is_some_and(|id| session.position.is_filled(id))
-                && self.admission.admit(&session, &carbon).is_continue()
+                && self.admission.admits_carbon(&session, &carbon, position.is_some())
             {
                 if let Some(id) = position {
                     session.position.receive(id);

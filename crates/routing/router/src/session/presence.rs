@@ -21,6 +21,10 @@ pub(super) const UNAVAILABLE: i16 = i16::MIN;
 
 /// Flag set on sessions that hide their presence from other accounts.
 const INVISIBLE_FLAG: &str = "invisible";
+/// Prefix of the session flags that name the rooms from which this server has removed the session.
+const REMOVAL_FLAG: &str = "removed-from-room:";
+/// Maximum number of such flags per session.
+const MAX_REMOVALS: usize = 256;
 
 impl Session {
     /// Returns the presence priority, or `None` if the session is unavailable.
@@ -139,6 +143,9 @@ impl Session {
         if directed.values().sum::<usize>() - before + excess > MAX_EXCESS_BYTES {
             return false;
         }
+        if self.is_removed_from(&to) {
+            self.clear_flag(&removal_flag(&to));
+        }
         directed.insert(to, excess);
         true
     }
@@ -146,6 +153,24 @@ impl Session {
     /// Removes one recipient of directed presence.
     pub fn remove_directed_presence(&self, to: &Jid) {
         self.directed.lock().remove(to);
+    }
+
+    /// Records that this server has removed the session from the room of `occupant`. The client's next presence to that
+    /// room undoes this.
+    pub(crate) fn remove_from_room(&self, occupant: &Jid) {
+        self.remove_directed_presence(occupant);
+        let mut flags = self.flags.lock();
+        if flags.iter().filter(|flag| flag.starts_with(REMOVAL_FLAG)).count() < MAX_REMOVALS {
+            flags.insert(removal_flag(occupant).into());
+        }
+    }
+
+    /// Returns whether the session has been [removed](Self::remove_from_room) from a room. Ignores any nickname.
+    pub(crate) fn is_removed_from(&self, room: &Jid) -> bool {
+        let flags = self.flags.lock();
+        flags
+            .iter()
+            .any(|flag| flag.strip_prefix(REMOVAL_FLAG) == Some(room.bare_str()))
     }
 
     /// Returns whether the session has sent directed presence to `to`.
@@ -203,4 +228,8 @@ impl Session {
         let from = stanza.from.as_ref();
         from.is_some_and(|from| self.recipients.lock().contains(from))
     }
+}
+
+fn removal_flag(room: &Jid) -> String {
+    format!("{REMOVAL_FLAG}{}", room.bare_str())
 }
