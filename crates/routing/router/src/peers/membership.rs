@@ -124,7 +124,11 @@ impl Router {
             }
         }
 
-        self.resync.presence.recheck(&self.context(), is_gone);
+        self.cluster_state().remote_sessions.on_losses_announced(&lost);
+        let announced: HashSet<&Jid> = lost.iter().map(|entry| &entry.jid).collect();
+        self.resync.presence.recheck(&self.context(), |session, node| {
+            is_gone(node) || announced.contains(session)
+        });
         if !lost.is_empty() || !unannounced.is_empty() {
             self.resync.on_fault();
         }
@@ -343,7 +347,7 @@ impl Membership {
         }
         self.resync.moves.on_rejoin(&self.resync.gaps);
         self.resync.resend_last_items(&cx);
-        self.resync.presence.recheck(&cx, |_| true);
+        self.resync.presence.recheck(&cx, |_, _| true);
         self.cluster_state.send_all(&Frame::JoinedWithSessions);
     }
 

@@ -3,7 +3,7 @@
 //! The table may hold a million entries, so keys are borrowed from the entries instead of being stored separately.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::{BTreeMap, BTreeSet, HashSet},
     hash::BuildHasher,
     sync::{
         Arc,
@@ -47,6 +47,8 @@ pub(crate) struct RemoteSessions {
     shards: Vec<Shard>,
     hasher: RandomState,
     count: AtomicUsize,
+    /// The full JIDs that [`Self::take`] has removed, until their loss has been announced. Never locked with a shard.
+    pending_losses: Mutex<HashSet<Jid>>,
 }
 
 impl Default for RemoteSessions {
@@ -55,6 +57,7 @@ impl Default for RemoteSessions {
             shards: (0..SHARDS).map(|_| Shard::default()).collect(),
             hasher: RandomState::default(),
             count: AtomicUsize::new(0),
+            pending_losses: Mutex::default(),
         }
     }
 }
@@ -270,7 +273,24 @@ impl RemoteSessions {
             });
         }
         self.count.fetch_sub(taken.len(), Ordering::AcqRel);
+        self.pending_losses
+            .lock()
+            .extend(taken.iter().map(|entry| entry.jid.clone()));
         taken
+    }
+
+    /// Returns whether [`Self::take`] has removed a session with this full JID whose loss is yet to be announced.
+    pub(crate) fn is_loss_pending(&self, full: &Jid) -> bool {
+        self.pending_losses.lock().contains(full)
+    }
+
+    /// Records that the loss of these sessions has been announced.
+    pub(super) fn on_losses_announced(&self, lost: &[Arc<SessionEntry>]) {
+        let mut pending = self.pending_losses.lock();
+        for entry in lost {
+            pending.remove(&entry.jid);
+        }
+        pending.shrink_to_fit();
     }
 
     /// See [`Departures::take_unannounced`].

@@ -94,10 +94,18 @@ impl OwedPresence {
         }
     }
 
-    /// Rechecks the presence that came from nodes whose later frames may have been lost.
-    pub(crate) fn recheck(&self, cx: &Context, is_affected: impl Fn(u64) -> bool) {
+    /// Rechecks the presence of the sessions whose later frames may have been lost. `is_affected` is given each
+    /// session's full JID and node.
+    ///
+    /// Skips sessions whose loss is yet to be announced, or their viewers would be told twice. They are rechecked after
+    /// the announcement.
+    pub(crate) fn recheck(&self, cx: &Context, is_affected: impl Fn(&Jid, u64) -> bool) {
+        let remote_sessions = &cx.router.cluster_state().remote_sessions;
         let mut by_viewer: HashMap<i64, Vec<Jid>> = HashMap::new();
-        for (session, record) in self.shown.lock().iter().filter(|(_, record)| is_affected(record.node)) {
+        for (session, record) in &*self.shown.lock() {
+            if !is_affected(session, record.node) || remote_sessions.is_loss_pending(session) {
+                continue;
+            }
             for viewer in &record.viewers {
                 by_viewer.entry(*viewer).or_default().push(session.clone());
             }

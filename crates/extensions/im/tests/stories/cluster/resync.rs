@@ -201,6 +201,49 @@ async fn owed_unavailable_presence_survives_its_node() {
     }
 }
 
+/// A rejoining node announces the sessions that it lost while it resyncs, and either can finish first.
+#[tokio::test]
+async fn session_lost_before_a_rejoin_becomes_unavailable_once() {
+    let block = "<iq type='set' id='b'><block xmlns='urn:xmpp:blocking'><item jid='juliet@localhost'/></block></iq>";
+    for (is_resync_first, is_blocked) in [(false, false), (true, false), (false, true), (true, true)] {
+        let cluster = ClusterHarness::open(2).await;
+        let router = &cluster.harness(1).router;
+        cluster
+            .harness(1)
+            .make_contacts("juliet@localhost", "romeo@localhost")
+            .await;
+        let mut juliet = cluster.harness(1).online("juliet@localhost/balcony").await;
+        let mut romeo = cluster.harness(2).online("romeo@localhost/orchard").await;
+        cluster.settle().await;
+        juliet.skips();
+
+        if is_blocked {
+            cluster.cut(2, 1);
+            romeo.sends(block).await;
+        }
+        cluster.expel(1).await;
+        cluster.kill(2).await;
+
+        let lost = router.session_table().take_ended_remote_sessions(|_| true);
+        cluster.join(1).await;
+        if is_resync_first {
+            resync(&cluster, 1).await;
+            cluster.settle().await;
+        }
+        router.on_sessions_lost(lost, |node| node == 2).await;
+        resync(&cluster, 1).await;
+        cluster.settle().await;
+
+        let received = std::iter::from_fn(|| juliet.next_stanza());
+        let unavailable = received.filter(|presence| presence.kind == Kind::Presence(PresenceType::Unavailable));
+        assert_eq!(
+            unavailable.count(),
+            1,
+            "resync first: {is_resync_first}, blocked: {is_blocked}"
+        );
+    }
+}
+
 #[tokio::test]
 async fn late_revocation_does_not_reveal_newer_resource() {
     for stanza in [
