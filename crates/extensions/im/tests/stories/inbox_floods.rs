@@ -211,6 +211,25 @@ async fn room_delivers_nothing_between_missed_message_and_rejoin() {
 }
 
 #[tokio::test]
+async fn session_ends_when_its_removals_can_no_longer_be_tracked() {
+    const INBOX: usize = 4000;
+    for (rooms, is_closed) in [(256, false), (257, true)] {
+        let (harness, _others, mut juliet) = victim(INBOX).await;
+        let rooms: Vec<_> = (0..rooms).map(|number| format!("r{number}@rooms.example")).collect();
+        for room in &rooms {
+            juliet.sends(&join(&format!("{room}/juliet"))).await;
+        }
+        for room in rooms.iter().cycle().take(2 * INBOX) {
+            harness.inject(&in_room(room, "flood")).await;
+        }
+
+        let removals = std::iter::from_fn(|| juliet.next_stanza()).filter(|it| it.to_xml().contains("code='333'"));
+        assert!(is_closed || removals.count() == rooms.len());
+        assert_eq!(juliet.close_error().is_some(), is_closed, "{} rooms", rooms.len());
+    }
+}
+
+#[tokio::test]
 async fn carbons_of_stored_messages_from_contact_have_no_gap() {
     const MESSAGES: usize = 90;
     let (harness, _others, mut juliet) = victim(100).await;

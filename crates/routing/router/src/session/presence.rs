@@ -157,12 +157,19 @@ impl Session {
 
     /// Records that this server has removed the session from the room of `occupant`. The client's next presence to that
     /// room undoes this.
+    ///
+    /// Closes the session if it has too many removals to record. It would otherwise be sent that room's newer messages,
+    /// and its catch-up would skip the one that it missed.
     pub(crate) fn remove_from_room(&self, occupant: &Jid) {
         self.remove_directed_presence(occupant);
         let mut flags = self.flags.lock();
         if flags.iter().filter(|flag| flag.starts_with(REMOVAL_FLAG)).count() < MAX_REMOVALS {
             flags.insert(removal_flag(occupant).into());
+            return;
         }
+
+        drop(flags);
+        self.close(crate::inbox::slow_reader_error());
     }
 
     /// Returns whether the session has been [removed](Self::remove_from_room) from a room. Ignores any nickname.
