@@ -32,6 +32,7 @@ pub(crate) const TOPICS: &[Topic] = &[
             "fast.",
             "sasl.",
             "c2s.allowed",
+            "compat.",
         ],
     },
     Topic {

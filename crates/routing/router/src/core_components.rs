@@ -44,6 +44,7 @@ impl Core {
     #[must_use]
     pub fn new(storage: Storage, hosts: Vec<Host>, settings: Settings) -> Self {
         let hosts = Arc::new(Hosts::new(hosts));
+        hosts.set_openfire_compatible(settings.openfire_hosts.clone());
         let services = Arc::new(Services::new(hosts.clone()));
         let cluster_state = ClusterState::new(storage.clone());
         let directory = Arc::new(SessionDirectory::default());

@@ -3,7 +3,7 @@
 use std::{collections::HashMap, sync::Arc};
 
 use arc_swap::ArcSwap;
-use protocol::{StreamCondition, StreamError};
+use protocol::{Jid, StreamCondition, StreamError};
 use storage::{ComplianceSettings, Host, HostId, RoomServiceConfig, StrangerPolicy};
 
 use crate::Router;
@@ -19,6 +19,8 @@ pub struct Hosts {
     room_services: ArcSwap<HashMap<String, (String, RoomServiceConfig)>>,
     /// The hosts that have a compliance archive enabled.
     compliance_hosts: ArcSwap<HashMap<String, (HostId, ComplianceSettings)>>,
+    /// The value of `compat.openfire_hosts`. Usually empty.
+    openfire_compatible: ArcSwap<Vec<Jid>>,
 }
 
 impl Hosts {
@@ -65,6 +67,34 @@ impl Hosts {
     /// Returns a host's policy for messages from strangers.
     pub fn stranger_policy(&self, domain: &str) -> StrangerPolicy {
         self.stranger_policies.load().get(domain).copied().unwrap_or_default()
+    }
+
+    /// Returns whether Openfire compatibility is enabled for `domain`, which is a host or one of its services.
+    #[must_use]
+    pub fn is_openfire_compatible(&self, domain: &str) -> bool {
+        let compatible = self.openfire_compatible.load();
+        if compatible.is_empty() {
+            return false;
+        }
+
+        let host = if self.contains(domain) {
+            Some(domain)
+        } else {
+            self.parent_host(domain)
+        };
+        compatible.iter().any(|listed| Some(listed.domain()) == host)
+    }
+
+    /// Returns the first enabled host in `compat.openfire_hosts`, which serves clients that name no known host.
+    #[must_use]
+    pub fn openfire_fallback(&self) -> Option<Jid> {
+        let compatible = self.openfire_compatible.load();
+        compatible.iter().find(|host| self.contains(host.domain())).cloned()
+    }
+
+    /// Replaces the list of hosts that have Openfire compatibility enabled.
+    pub fn set_openfire_compatible(&self, hosts: Vec<Jid>) {
+        self.openfire_compatible.store(Arc::new(hosts));
     }
 
     /// Returns the MUC services configured in addition to each host's main one, as a map from service domain to host

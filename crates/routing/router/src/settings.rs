@@ -17,6 +17,11 @@ pub struct Settings {
     #[property("s2s.blocked", "Blocked domains", list = DOMAIN_LIST_VALIDATOR)]
     #[effects(none)]
     pub blocked_domains: Vec<Jid>,
+    /// These hosts tolerate protocol violations that Openfire accepts, for apps and scripts that were written for it.
+    /// The first host also serves clients that name an IP address or an unknown domain as their server.
+    #[property("compat.openfire_hosts", "Hosts with Openfire compatibility", list = DOMAIN_LIST_VALIDATOR)]
+    #[effects(none)]
+    pub openfire_hosts: Vec<Jid>,
     /// At this limit, a new login replaces the session that has been disconnected the longest.
     #[property("sessions.max_per_account", "Maximum sessions per account", range = 1..=100, restart)]
     #[default(10)]
@@ -40,6 +45,7 @@ impl Router {
     pub fn configure(&self, settings: Settings) {
         self.trust_policy.set_settings(settings.trust);
         self.tracer.set_settings(settings.trace);
+        self.hosts.set_openfire_compatible(settings.openfire_hosts);
         self.blocklist()
             .set_configured_domains(settings.blocked_domains.iter().map(ToString::to_string).collect());
     }
