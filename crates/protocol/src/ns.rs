@@ -163,6 +163,8 @@ pub const PUSH: &str = "urn:xmpp:push:0";
 pub const STANZA_IDS: &str = "urn:xmpp:sid:0";
 /// XEP-0363: HTTP File Upload.
 pub const HTTP_UPLOAD: &str = "urn:xmpp:http:upload:0";
+/// XEP-0363 before version 0.3.
+pub const LEGACY_HTTP_UPLOAD: &str = "urn:xmpp:http:upload";
 /// XEP-0356: Privileged Entity.
 pub const PRIVILEGE: &str = "urn:xmpp:privilege:2";
 /// Hearth extension: `<post nick='…'/>` marks a room message from an API client that is not an occupant. Rooms honor it
@@ -228,5 +230,7 @@ pub const FAST: &str = "urn:xmpp:fast:0";
 pub const CLIENT_ACCESS: &str = "urn:xmpp:cam:0";
 /// XEP-0490: Message Displayed Synchronization. Also the PEP node name.
 pub const DISPLAYED: &str = "urn:xmpp:mds:displayed:0";
+/// XEP-0490: the feature that advertises server assist.
+pub const DISPLAYED_SERVER_ASSIST: &str = "urn:xmpp:mds:server-assist:0";
 /// `xml:` attributes such as `xml:lang`.
 pub const XML: &str = "http://www.w3.org/XML/1998/namespace";

@@ -13,6 +13,7 @@
 //! - Repair of reordered PEP notifications: `client_notification`
 //! - Last published items: `last_items`, `interest_changes` and `deferred_items`
 //! - Legacy vCard, avatar and bookmark protocols, and bookmarks for group rooms: `legacy`
+//! - Read positions that clients attach to messages (XEP-0490): `displayed`
 //! - Shared locks and caches: `engine`
 
 mod approval;
@@ -21,6 +22,7 @@ mod client_notification;
 mod clients;
 mod deferred_items;
 mod disco;
+mod displayed;
 mod engine;
 mod fan_out;
 mod interest_changes;
@@ -39,6 +41,7 @@ mod settings;
 mod strangers;
 mod writer;
 
+pub use displayed::sync_displayed;
 pub use pep::Pubsub;
 pub use settings::Settings;
 

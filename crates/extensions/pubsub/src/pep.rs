@@ -63,6 +63,10 @@ impl Pubsub {
         })
     }
 
+    pub(crate) fn engine(&self) -> &Arc<Engine> {
+        &self.engine
+    }
+
     /// Handles a request to an account's PEP nodes.
     async fn handle(&self, request: &Request) -> IqResult {
         let mut parsed = NodeRequest::parse(&request.payload, request.is_set())?;
@@ -270,7 +274,9 @@ async fn forward_to_writer(request: &Request, account: &Account) -> Result<bool,
         return Ok(false);
     };
 
-    let stanza = request.stanza.clone().to(account.jid.clone());
+    // Keep an explicit address, because the writer's response must come from it.
+    let mut stanza = request.stanza.clone();
+    stanza.to.get_or_insert_with(|| account.jid.clone());
     let write = ServiceRequest {
         stanza: &stanza,
         is_guest: false,
@@ -384,6 +390,7 @@ impl Feature for Pubsub {
     fn disco(&self) -> Disco {
         Disco {
             account: disco::ACCOUNT_FEATURES,
+            own_account: &[ns::DISPLAYED_SERVER_ASSIST],
             account_identities: &[("pubsub", "pep")],
             ..Disco::default()
         }

@@ -14,12 +14,13 @@ use std::{sync::Arc, time::Duration};
 
 use base::rpc::RpcError;
 use bytes::Bytes;
-use protocol::{Condition, ErrorType, Jid, Stanza, StanzaError};
+use protocol::{Condition, ErrorType, Jid, Kind, Stanza, StanzaError, ns};
 use router::{Context, MAX_SERVICE_MESSAGE};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use crate::{
+    displayed,
     engine::Engine,
     pep,
     service::{HostService, ServiceRequest},
@@ -33,7 +34,7 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 /// request spent in transit.
 const START_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Asks the writer to execute a write. The response is the cost to charge the sender, or `None` if the stanza is
+/// Asks the writer to execute a write: an IQ, or a message with a [read position](displayed). The response is the cost to charge the sender, or `None` if the stanza is
 /// malformed.
 #[derive(Serialize, Deserialize)]
 struct ForwardedWrite {
@@ -98,6 +99,11 @@ pub(crate) fn register_rpc(engine: Arc<Engine>, cx: &Context) {
 async fn apply(engine: &Arc<Engine>, cx: &Context, write: &ForwardedWrite) -> Option<usize> {
     let stanza = Stanza::parse(&write.stanza).ok()?;
     let deadline = Instant::now() + START_TIMEOUT;
+    if matches!(stanza.kind, Kind::Message(_)) && stanza.has("displayed", ns::DISPLAYED) {
+        displayed::handle_forwarded(engine, cx, &stanza, deadline).await;
+        return Some(0);
+    }
+
     let request = ServiceRequest {
         stanza: &stanza,
         is_guest: write.is_guest,

@@ -36,6 +36,8 @@ pub fn extensions(core: &Core, features: Vec<Arc<dyn Feature>>) -> Extensions {
     let stages = vec![
         // This comes first so that no other stage records the stanzas sent by the server's self-test.
         Stage::new(FromClient, builtin::isolate_self_test),
+        // These two rewrite the stanza, so they precede everything that checks, copies or stores it.
+        Stage::new(FromClient, pubsub::sync_displayed),
         Stage::from_method(FromClient, &antispam.blocklist, ServerBlocklist::filter_client_stanza),
         Stage::new(FromClient, builtin::sender_filters),
         Stage::from_method(FromClient, &antispam.new_accounts, NewAccountQuotas::limit_recipients),

@@ -8,6 +8,7 @@ mod cluster;
 mod delivery;
 mod devices;
 mod disco;
+mod displayed;
 mod external_services;
 mod files;
 mod greetings;
