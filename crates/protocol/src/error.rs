@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use crate::{Child, Element, Stanza, ns};
+use crate::{Child, Element, Jid, Stanza, ns};
 
 /// The type of a stanza error, which tells the recipient how to recover (RFC 6120 §8.3.2).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -136,6 +136,8 @@ pub struct StanzaError {
     pub text: Option<Cow<'static, str>>,
     /// Application-specific condition, such as XEP-0191's `<blocked/>`.
     pub application: Option<Box<Element>>,
+    /// The entity that generated the error. Never parsed, so that relaying an error cannot reveal a real JID.
+    pub by: Option<Box<Jid>>,
 }
 
 impl StanzaError {
@@ -147,6 +149,7 @@ impl StanzaError {
             condition,
             text: None,
             application: None,
+            by: None,
         }
     }
 
@@ -170,6 +173,15 @@ impl StanzaError {
     pub fn with_application(self, application: Element) -> Self {
         Self {
             application: Some(Box::new(application)),
+            ..self
+        }
+    }
+
+    /// Names the entity that generated the error (RFC 6120 §8.3.2).
+    #[must_use]
+    pub fn generated_by(self, entity: Jid) -> Self {
+        Self {
+            by: Some(Box::new(entity)),
             ..self
         }
     }
@@ -202,6 +214,7 @@ impl StanzaError {
             condition,
             text: error.find("text", ns::STANZA_ERRORS).map(|text| text.own_text().into()),
             application: application.map(|child| Box::new(child.clone())),
+            by: None,
         }
     }
 
@@ -210,6 +223,7 @@ impl StanzaError {
     pub fn to_element(&self) -> Element {
         let mut error = Element::new("error", ns::CLIENT)
             .attr("type", self.kind.as_str())
+            .maybe_attr("by", self.by.as_deref())
             .child(Element::new(self.condition.as_str(), ns::STANZA_ERRORS));
         if let Some(text) = &self.text {
             error = error.child(

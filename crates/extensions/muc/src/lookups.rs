@@ -255,7 +255,9 @@ pub(crate) fn query_archive(
     Box::pin(async move {
         if let Some(archive) = archive {
             archive.handle_query(&cx, room, query).await;
-        } else if let Some(error) = query.bounce(&StanzaError::from(Condition::ServiceUnavailable)) {
+        } else if let Some(error) =
+            query.bounce(&StanzaError::new(Condition::ServiceUnavailable).generated_by(room.jid))
+        {
             cx.send(error).await;
         }
     })

@@ -510,7 +510,11 @@ impl Service for Rooms {
     }
 
     async fn final_recipients(&self, cx: &Context, stanza: &Stanza) -> Result<Vec<Jid>, StanzaError> {
-        policy_hooks::final_recipients(self, cx, stanza).await
+        let recipients = policy_hooks::final_recipients(self, cx, stanza).await;
+        recipients.map_err(|error| match &stanza.to {
+            Some(to) => error.generated_by(to.to_bare()),
+            None => error,
+        })
     }
 
     fn is_main_room_service(&self, domain: &str, host: &str) -> bool {

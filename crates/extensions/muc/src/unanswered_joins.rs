@@ -83,7 +83,8 @@ fn timeout_error(occupant: Jid) -> Stanza {
     let error = StanzaError::with_text(
         Condition::RemoteServerTimeout,
         "the room did not respond; join it again",
-    );
+    )
+    .generated_by(occupant.to_bare());
     Stanza::presence(PresenceType::Error)
         .from(occupant)
         .child(&error.to_element())

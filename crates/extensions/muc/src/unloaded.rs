@@ -24,7 +24,7 @@ pub(crate) async fn handle(cx: &Context, shared: &Shared, room: &Jid, stanza: &S
         Ok(None) => return false,
         Err(error) => {
             cx.tracer().trace_rejection(stanza, &error);
-            stanza.bounce(&error).into_iter().collect()
+            stanza.bounce(&error.generated_by(room.clone())).into_iter().collect()
         }
     };
     for response in responses {

@@ -301,7 +301,14 @@ impl Router {
             (None, None) => return Ok(()),
         };
         match service {
-            Some(service) => service.receive(&self.context(), flow).await,
+            Some(service) => {
+                let outcome = service.receive(&self.context(), flow).await;
+                outcome.map_err(|error| match &flow.stanza.to {
+                    // XEP-0410 §3.2: `by` distinguishes a room's own errors from those that it relays.
+                    Some(to) if service.is_relay() => error.generated_by(to.to_bare()),
+                    _ => error,
+                })
+            }
             None if !expects_response(&flow.stanza) => Ok(()),
             None => Err(StanzaError::with_text(
                 Condition::RemoteServerNotFound,

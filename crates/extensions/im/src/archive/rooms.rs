@@ -90,7 +90,7 @@ impl RoomArchive for RoomArchives {
     async fn handle_query(&self, cx: &Context, room: ArchivedRoom, query: Stanza) {
         let response = match run_query(self, cx, &room, &query).await {
             Ok(payload) => Some(query.result(Some(&payload))),
-            Err(error) => query.bounce(&error),
+            Err(error) => query.bounce(&error.generated_by(room.jid.clone())),
         };
         if let Some(response) = response {
             cx.send(response).await;

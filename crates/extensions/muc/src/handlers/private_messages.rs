@@ -65,6 +65,7 @@ pub(super) fn forward_rejection(request: &mut RoomRequest<'_>, nick: &str) {
         true => router::over_quota_error(),
         false => StanzaError::with_text(Condition::PolicyViolation, text).with_type(ErrorType::Cancel),
     };
+    let error = error.generated_by(request.room.jid.clone());
     let mut response = Stanza::message(MessageType::Error).from(recipient.occupant_jid.clone());
     response.id.clone_from(&request.stanza.id);
     request.send_to_occupant(&author, response.child(&error.to_element()));

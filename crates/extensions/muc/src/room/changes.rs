@@ -99,7 +99,8 @@ impl Room {
     /// Records a rejection in the delivery trace and builds the bounce for the sender.
     pub(super) fn bounce(&self, stanza: &Stanza, error: &StanzaError) -> Vec<Notification> {
         self.cx.tracer().trace_rejection(stanza, error);
-        let response = stanza.bounce(error).zip(stanza.from.clone());
+        let error = error.clone().generated_by(self.state.jid.clone());
+        let response = stanza.bounce(&error).zip(stanza.from.clone());
         let notifications = response.map(|(response, sender)| Notification::directed(response, vec![sender]));
         notifications.into_iter().collect()
     }

@@ -10,6 +10,7 @@ mod bursts;
 mod cluster;
 mod compliance;
 mod discovery;
+mod errors;
 mod failures;
 mod federation;
 mod group_bookmarks;

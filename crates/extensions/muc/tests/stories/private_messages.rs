@@ -115,7 +115,7 @@ async fn stranger_policy_rejection_is_bounced_to_sender() {
         }
         wicca.sends(&chat(THIRD)).await;
         wicca.receives(&format!(
-            "<message type='error' id='p' from='{THIRD}' to='{WICCA}'><error type='cancel'>\
+            "<message type='error' id='p' from='{THIRD}' to='{WICCA}'><error type='cancel' by='coven@conference.localhost'>\
              <policy-violation xmlns='urn:ietf:params:xml:ns:xmpp-stanzas'/>\
              <text xmlns='urn:ietf:params:xml:ns:xmpp-stanzas' xml:lang='en'>*</text></error></message>"
         ));
