@@ -219,9 +219,7 @@ pub(crate) async fn save(
         tracing::warn!(target: "muc", %error, "failed to update members' bookmarks; retrying at each login");
     }
     if let Some(vcard) = &output.vcard {
-        let is_empty = vcard.elements().next().is_none();
-        let xml = (!is_empty).then(|| vcard.to_xml().into_bytes());
-        rooms.set_avatar(room, xml.as_deref()).await?;
+        rooms.set_avatar(room, Some(vcard.to_xml().as_bytes())).await?;
     }
     if let Some(message) = &output.tombstone {
         let row = message.to_row(room, None);

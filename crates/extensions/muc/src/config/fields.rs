@@ -48,7 +48,7 @@ const PARTICIPANTS: AudienceOption = (
 );
 const MODERATORS: AudienceOption = (Audience::Moderators, "moderators", StaticText("Moderators"));
 const REAL_JID_AUDIENCES: &[AudienceOption] = &[MODERATORS, ANYONE];
-const PRIVATE_MESSAGES_FROM: &[AudienceOption] = &[
+pub(super) const PRIVATE_MESSAGES_FROM: &[AudienceOption] = &[
     ANYONE,
     PARTICIPANTS,
     MODERATORS,

@@ -17,7 +17,7 @@ use storage::RoomConfig;
 
 use super::{
     Config,
-    fields::{MAX_TEXT_BYTES, ROLES, SETTINGS, Setting, ValueMut},
+    fields::{MAX_TEXT_BYTES, PRIVATE_MESSAGES_FROM, ROLES, SETTINGS, Setting, ValueMut},
 };
 
 /// XEP-0122: Data Forms Validation.
@@ -47,6 +47,13 @@ impl Config {
         form.fields
             .extend(SETTINGS.iter().map(|setting| setting.field(&mut config)));
         form
+    }
+
+    /// Returns the value of `muc#roomconfig_allowpm`.
+    pub(crate) fn private_messages_value(&self) -> &'static str {
+        let mut options = PRIVATE_MESSAGES_FROM.iter();
+        let chosen = options.find(|(audience, ..)| *audience == self.private_messages_from);
+        chosen.map_or("", |(_, value, _)| value)
     }
 
     /// Returns a copy with the submitted fields applied and all other settings unchanged. Submitting a password without

@@ -18,7 +18,7 @@ pub(super) fn read(request: &RoomRequest<'_>) -> Result<Reply, StanzaError> {
     vcard.ok_or_else(|| StanzaError::with_text(Condition::ItemNotFound, "this room has no vCard"))
 }
 
-/// Sets the room's vCard, or removes it if `vcard` is empty.
+/// Sets the room's vCard. An empty one removes the avatar, and is returned to readers like any other.
 pub(super) fn set(request: &mut RoomRequest<'_>, vcard: Element) -> Result<(), StanzaError> {
     if !request.may(Permission::Configure) {
         return Err(StanzaError::with_text(

@@ -132,44 +132,40 @@ fn form(request: &RoomRequest<'_>) -> Form {
         .may(Permission::ReadArchive)
         .then(|| subject(request.room))
         .flatten();
-    let flag = |value: bool| Some(if value { "1" } else { "0" }.to_owned());
-    let avatar_hash = request.room.avatar_hash.as_deref().map(str::to_owned);
+    let flag = |var, value: bool| Field::new(var, FieldKind::Boolean).value(if value { "1" } else { "0" });
+    let text = |var, value: &str| Field::new(var, FieldKind::TextSingle).value(value);
+    let may_change_subject = config.participants_may_change_subject;
+    let avatar_hash = request.room.avatar_hash.as_deref().unwrap_or_default();
+
+    // Client libraries validate the registered field types (XEP-0045 §15.5, XEP-0486).
     let fields = [
-        ("muc#roominfo_subject", subject),
-        ("muc#roominfo_subjectmod", flag(config.participants_may_change_subject)),
-        ("muc#roominfo_occupants", Some(request.room.occupants.len().to_string())),
-        ("muc#roominfo_lang", Some(config.language.clone())),
-        ("muc#roominfo_avatarhash", avatar_hash.clone()),
+        text("muc#roominfo_subject", &subject.unwrap_or_default()),
+        flag("muc#roominfo_subjectmod", may_change_subject),
+        // COMPAT(Conversations, 2): reads one of these two instead of the registered field above.
+        flag("muc#roomconfig_changesubject", may_change_subject),
+        flag("muc#roominfo_changesubject", may_change_subject),
+        text("muc#roominfo_occupants", &request.room.occupants.len().to_string()),
+        text("muc#roominfo_lang", &config.language),
+        Field::new("muc#roominfo_avatarhash", FieldKind::TextMulti).value(avatar_hash),
         // Gajim still expects this field name, which predates XEP-0486.
-        ("{http://modules.prosody.im/mod_vcard_muc}avatar#sha1", avatar_hash),
-        (
-            "muc#roominfo_slow_mode_duration",
-            Some(config.slow_mode_secs.to_string()),
-        ),
-        ("muc#maxhistoryfetch", Some(config.max_history.to_string())),
-        ("muc#roomconfig_pubsub", Some(config.pubsub_node.clone())),
-        ("muc#roomconfig_allowinvites", flag(config.members_may_invite)),
+        text("{http://modules.prosody.im/mod_vcard_muc}avatar#sha1", avatar_hash),
+        text("muc#roominfo_slow_mode_duration", &config.slow_mode_secs.to_string()),
+        text("muc#maxhistoryfetch", &config.max_history.to_string()),
+        text("muc#roomconfig_pubsub", &config.pubsub_node),
+        // COMPAT(Movim, 2026-08): reads ejabberd's name for the field above.
+        text("muc#roominfo_pubsub", &config.pubsub_node),
+        flag("muc#roomconfig_allowinvites", config.members_may_invite),
+        Field::new("muc#roomconfig_allowpm", FieldKind::ListSingle).value(config.private_messages_value()),
+        // COMPAT(Gajim, 2026-08): fetches occupants' avatars unless this ejabberd field says that it would fail.
+        flag("muc#roomconfig_allow_query_users", config.allows_queries),
     ];
     // Include the name and description even if empty, so that clients can detect an unnamed room.
-    let text = |var, value: &String| Field::new(var, FieldKind::TextSingle).value(value.clone());
     let mut form = Form::with_form_type(FormKind::Result, INFO_FORM)
         .field(text("muc#roomconfig_roomname", &config.title))
         .field(text("muc#roominfo_description", &config.description));
-    let non_empty = fields
-        .into_iter()
-        .filter_map(|(var, value)| Some((var, value.filter(|value| !value.is_empty())?)));
-    form.fields
-        .extend(non_empty.map(|(var, value)| Field::new(var, field_kind(var)).value(value)));
+    let has_value = |field: &Field| field.values.iter().any(|value| !value.is_empty());
+    form.fields.extend(fields.into_iter().filter(has_value));
     form
-}
-
-/// Returns a field's registered type (XEP-0045 §15.5, XEP-0486), which client libraries validate.
-fn field_kind(var: &str) -> FieldKind {
-    match var {
-        "muc#roominfo_subjectmod" | "muc#roomconfig_allowinvites" => FieldKind::Boolean,
-        "muc#roominfo_avatarhash" => FieldKind::TextMulti,
-        _ => FieldKind::TextSingle,
-    }
 }
 
 fn subject(room: &RoomState) -> Option<String> {

@@ -20,6 +20,8 @@ fn set_vcard(inside: &str) -> String {
 #[tokio::test]
 async fn avatar_set_by_owner_is_visible_to_all() {
     let (server, mut crone, mut wicca, mut hag) = coven().await;
+    let read = format!("<iq type='get' id='g' to='{ROOM}'><vCard xmlns='vcard-temp'/></iq>");
+    assert_eq!(send_expecting_error(&mut hag, &read).await, Condition::ItemNotFound);
     assert_eq!(
         send_expecting_error(&mut hag, &set_vcard(PHOTO)).await,
         Condition::Forbidden
@@ -34,7 +36,6 @@ async fn avatar_set_by_owner_is_visible_to_all() {
     let welcome: Vec<_> = std::iter::from_fn(|| wicca.next_stanza()).collect();
     assert!(welcome.iter().any(|stanza| stanza.to_xml().contains(HASH)));
     hag.skips();
-    let read = format!("<iq type='get' id='g' to='{ROOM}'><vCard xmlns='vcard-temp'/></iq>");
     let card = |inside: &str| {
         format!("<iq type='result' id='g' from='{ROOM}' to='{HAG}'><vCard xmlns='vcard-temp'>{inside}</vCard></iq>")
     };
@@ -48,7 +49,7 @@ async fn avatar_set_by_owner_is_visible_to_all() {
     crone.sends(&set_vcard("")).await;
     hag.receives(&notice(HAG, &[104]));
     hag.receives(&avatar_presence(HAG, ""));
-    assert_eq!(send_expecting_error(&mut hag, &read).await, Condition::ItemNotFound);
+    hag.requests(&read, &card("")).await;
 }
 
 testkit::across_nodes![avatar_set_by_owner_is_visible_to_all,];

@@ -88,6 +88,36 @@ async fn host_lists_service_and_service_lists_public_rooms() {
     .await;
 }
 
+#[tokio::test]
+async fn room_info_has_the_setting_names_that_apps_read() {
+    const NODE: &str = "xmpp:pubsub.localhost?;node=spells";
+    let (_server, mut crone, _wicca, mut hag) = coven().await;
+    let subject_fields = [
+        "muc#roominfo_subjectmod",
+        "muc#roomconfig_changesubject",
+        "muc#roominfo_changesubject",
+    ];
+    for (setting, values, fields) in [
+        ("muc#roomconfig_changesubject", &["1", "0"][..], &subject_fields[..]),
+        (
+            "muc#roomconfig_allowpm",
+            &["none", "moderators", "participants", "anyone"],
+            &["muc#roomconfig_allowpm"],
+        ),
+        ("muc#roomconfig_pubsub", &[NODE], &["muc#roominfo_pubsub"]),
+        ("allow_query_users", &["0", "1"], &["muc#roomconfig_allow_query_users"]),
+    ] {
+        for value in values {
+            crone.sends(&configure(&[(setting, value)])).await;
+            hag.skips();
+            let form = info(&mut hag, ROOM).await.forms.remove(0);
+            for field in fields {
+                assert_eq!(form.get(field), Some(*value), "{field}");
+            }
+        }
+    }
+}
+
 /// XEP-0433.
 #[tokio::test]
 async fn keyword_search_finds_public_rooms() {
