@@ -36,8 +36,8 @@ async def story():
         removed = (await juliet.expect_message("A plague on both!"))["stanza_id"]["id"]
         await juliet.plugin["xep_0425"].moderate(ROOM, removed, "Rude", timeout=TIMEOUT_SECS)
         notice = await romeo.expect("moderated_message", what="the notice")
-        if removed not in str(notice) or not notice["body"]:
-            raise Failure(f"the notice lacks the id or a text for other clients: {notice}")
+        if removed not in str(notice) or notice["body"]:
+            raise Failure(f"the notice lacks the id or has a fallback body: {notice}")
 
     with step("log out"):
         await juliet.log_out()

@@ -25,6 +25,7 @@ mod affiliations;
 mod backpressure;
 mod channel_search;
 mod config;
+mod corrections;
 mod creation;
 mod directory;
 mod dropped_sessions;

@@ -4,9 +4,11 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use protocol::{Condition, Element, Jid, Stanza, StanzaError, ns, stream::tree};
 use router::{BoxFuture, Context, MAX_REMOTE_RESPONSE_BYTES, Trust, async_trait};
-use storage::{LogId, LogOwner, RoomId};
+use storage::{LogId, RoomId, StorageError};
 
 use crate::{
+    administration::is_service,
+    corrections,
     handlers::StrangerSlots,
     message_log::LoggedMessage,
     nickname::Nickname,
@@ -38,7 +40,7 @@ pub trait RoomArchive: Send + Sync + 'static {
 pub struct ArchivedRoom {
     /// The room's JID, used as the sender of the results.
     pub jid: Jid,
-    /// The room's database ID. Its messages are stored under [`LogOwner::Room`] and can be parsed with
+    /// The room's database ID. Its messages are stored under [`storage::LogOwner::Room`] and can be parsed with
     /// [`archived_message`](crate::archived_message).
     pub id: RoomId,
     /// Whether the results may reveal the senders' real JIDs, which are stored alongside each message.
@@ -75,12 +77,16 @@ pub(crate) async fn fetch_inputs(
             inputs.is_blocked = has_blocked(cx, &response.to.to_bare(), sender).await?;
         }
         Request::Message(MessageRequest::Retract(id)) => {
-            if let Ok(message) = id.parse() {
-                inputs.target_message = load_uncached_message(cx, state, room_id, message).await?;
+            let own = || corrections::find_own(&state.messages, sender, id).map(|message| message.id);
+            if let Some(target) = own().or_else(|| id.parse().ok()) {
+                inputs.uncached_messages = load_uncached_messages(cx, (state, room_id), sender, target).await?;
             }
         }
         Request::Iq(IqRequest::Moderate { message, .. }) => {
-            inputs.target_message = load_uncached_message(cx, state, room_id, *message).await?;
+            inputs.uncached_messages = load_uncached_messages(cx, (state, room_id), sender, *message).await?;
+        }
+        Request::Iq(IqRequest::ReadConfiguration) => {
+            inputs.is_openfire_compatible = cx.hosts().is_openfire_compatible(state.jid.domain());
         }
         Request::Iq(IqRequest::ReadAvatar) => inputs.vcard = load_vcard(cx, room_id).await?,
         _ => {}
@@ -187,20 +193,36 @@ async fn has_blocked(cx: &Context, user: &Jid, sender: &Jid) -> Result<bool, Sta
     has_blocked.map_err(|error| cx.unavailable("looking up an account", &error))
 }
 
-/// Loads a message from the log, unless it is still in the history cache.
-async fn load_uncached_message(
+/// Loads the target of a retraction and its possible versions, unless they are still in the history cache.
+async fn load_uncached_messages(
     cx: &Context,
-    state: &RoomState,
-    room_id: Option<RoomId>,
+    (state, room_id): (&RoomState, Option<RoomId>),
+    sender: &Jid,
     id: LogId,
-) -> Result<Option<Arc<LoggedMessage>>, StanzaError> {
-    let Some(room_id) = room_id else { return Ok(None) };
-    if state.messages.iter().any(|message| message.id == id) {
-        return Ok(None);
+) -> Result<Vec<Arc<LoggedMessage>>, StanzaError> {
+    let Some(room_id) = room_id else { return Ok(Vec::new()) };
+    let unavailable = |error: StorageError| cx.unavailable("reading a message", &error);
+    let cached = state.messages.iter().find(|message| message.id == id).cloned();
+    let target = match cached {
+        Some(message) => Some(message),
+        None => {
+            let row = cx.storage().log().get(room_id.into(), id).await.map_err(unavailable)?;
+            row.as_ref().and_then(LoggedMessage::from_row).map(Arc::new)
+        }
+    };
+    let Some(target) = target else { return Ok(Vec::new()) };
+
+    let may_retract = target.sender.bare_str() == sender.bare_str()
+        || is_service(sender, &state.jid)
+        || state
+            .privileges(sender)
+            .may(Permission::ModerateMessages, &state.config);
+    if !may_retract {
+        // The handler needs the message only to reject the request, so skip the expensive search.
+        return Ok(vec![target]);
     }
-    let row = cx.storage().log().get(LogOwner::Room(room_id.get()), id).await;
-    let row = row.map_err(|error| cx.unavailable("reading a message", &error))?;
-    Ok(row.as_ref().and_then(LoggedMessage::from_row).map(Arc::new))
+    let candidates = corrections::load_candidates(cx.storage(), room_id, &state.messages, &target).await;
+    candidates.map_err(unavailable)
 }
 
 async fn load_vcard(cx: &Context, room_id: Option<RoomId>) -> Result<Option<Element>, StanzaError> {

@@ -6,6 +6,7 @@ use protocol::{
     xep::{
         delay::Delay,
         hints::Hint,
+        retraction,
         stanza_id::{self, StanzaId},
     },
 };
@@ -59,7 +60,27 @@ pub(crate) fn is_subject_change(message: &Stanza) -> bool {
     has("subject") && !has("body") && !has("thread")
 }
 
-/// Parses a row of a room's log into the message that was broadcast. Logs an error and returns `None` if the row is
+/// Returns whether a message has been replaced by a tombstone (XEP-0424 §4).
+pub(crate) fn is_tombstone(message: &Stanza) -> bool {
+    message.has("retracted", ns::RETRACT)
+}
+
+/// Removes a retraction's fallback text (XEP-0428), which is noise to a reader who never saw the retracted message.
+fn strip_retraction_fallback(message: &mut Stanza) {
+    let is_marker = |child: &Child| {
+        child.is("fallback", ns::FALLBACK)
+            && child
+                .attr("for")
+                .is_none_or(|feature| feature.contains("message-retract"))
+    };
+    if message.children.iter().any(is_marker) && retraction::find(message).is_some() {
+        message
+            .children
+            .retain(|child| !is_marker(child) && !child.is("body", ns::CLIENT));
+    }
+}
+
+/// Parses a row of a room's log into the message to show in the archive. Logs an error and returns `None` if the row is
 /// corrupt.
 #[must_use]
 pub fn archived_message(row: &StoredMessage) -> Option<Stanza> {
@@ -67,6 +88,7 @@ pub fn archived_message(row: &StoredMessage) -> Option<Stanza> {
         .inspect_err(|error| tracing::error!(target: "muc", id = %row.id, ?error, "corrupt stored message"))
         .ok()?;
     stanza.children.retain(|child| !child.is_in(INTERNAL_NS));
+    strip_retraction_fallback(&mut stanza);
     Some(stanza)
 }
 
@@ -114,7 +136,9 @@ impl LoggedMessage {
     /// Returns the stanza for the join history, with its stanza ID and a delay stamp (XEP-0045 §7.2.13).
     pub(crate) fn to_delayed(&self, room: &Jid, clock: &ServerClock) -> Stanza {
         let delay = Delay::new(room.clone(), clock.id_to_time(self.id));
-        self.to_live(room).child(&delay.to_element())
+        let mut stanza = self.to_live(room);
+        strip_retraction_fallback(&mut stanza);
+        stanza.child(&delay.to_element())
     }
 
     /// Serializes a subject change for storage in the room's own row.

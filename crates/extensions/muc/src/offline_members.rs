@@ -10,7 +10,10 @@ use std::sync::Arc;
 
 use base::limits::{Bound, Budget, Limit, Permit, Unit};
 use parking_lot::Mutex;
-use protocol::{Jid, Kind, MessageType, Stanza, xep::hints::Hint};
+use protocol::{
+    Jid, Kind, MessageType, Stanza,
+    xep::{hints::Hint, retraction},
+};
 use router::{Context, needs_attention};
 
 use crate::{
@@ -52,7 +55,7 @@ struct Batch {
 
 struct QueuedMessage {
     stanza: Stanza,
-    /// The sender's real bare JID.
+    /// The sender's real bare JID, or the room's for a moderation notice.
     author: Jid,
     _permit: Permit<String>,
 }
@@ -64,18 +67,21 @@ impl AbsentMemberQueue {
             .iter()
             .filter(|notification| matches!(notification.to, Recipients::All));
         for Notification { stanza, .. } in broadcasts {
+            // Without an archive, the member's server stores each message, so its retraction must follow it there.
+            let is_needed_retraction = !room.config.is_archived && retraction::find(stanza).is_some();
             let should_deliver = stanza.kind == Kind::Message(MessageType::Groupchat)
                 && room.affiliations.offline_subscribers().next().is_some()
-                && needs_attention(stanza)
+                && (needs_attention(stanza) || is_needed_retraction)
                 && !Hint::NoStore.is_in(stanza);
             if !should_deliver {
                 continue;
             }
 
-            let nick = stanza.from.as_ref().and_then(Jid::resource);
-            let Some(author) = nick.and_then(|nick| room.occupants.by_nick(nick)) else {
-                continue;
+            let author = match stanza.from.as_ref().and_then(Jid::resource) {
+                Some(nick) => room.occupants.by_nick(nick).map(|occupant| &occupant.user),
+                None => is_needed_retraction.then_some(&room.jid),
             };
+            let Some(author) = author else { continue };
             let Ok(permit) = budget.try_acquire(room.jid.to_string(), stanza.size()) else {
                 continue;
             };
@@ -87,7 +93,7 @@ impl AbsentMemberQueue {
             }
             let queued = QueuedMessage {
                 stanza,
-                author: author.user.to_bare(),
+                author: author.to_bare(),
                 _permit: permit,
             };
             self.enqueue(cx, room, queued);

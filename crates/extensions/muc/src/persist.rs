@@ -163,7 +163,7 @@ pub(crate) fn is_only_message(before: &RoomState, after: &RoomState, output: &Ou
 
 /// Returns whether a request changed anything that must be persisted, other than by adding a message.
 fn has_other_changes(before: &RoomState, after: &RoomState, output: &Output) -> bool {
-    output.tombstone.is_some()
+    !output.tombstones.is_empty()
         || output.vcard.is_some()
         || output.destruction.is_some()
         || before.is_locked != after.is_locked
@@ -221,7 +221,7 @@ pub(crate) async fn save(
     if let Some(vcard) = &output.vcard {
         rooms.set_avatar(room, Some(vcard.to_xml().as_bytes())).await?;
     }
-    if let Some(message) = &output.tombstone {
+    for message in &output.tombstones {
         let row = message.to_row(room, None);
         storage
             .log()

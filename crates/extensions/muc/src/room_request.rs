@@ -65,8 +65,10 @@ pub(crate) struct RequestInputs {
     pub(crate) invitees: BTreeMap<Jid, InviteeStatus>,
     /// Whether the recipient of a private message or decline has blocked the sender.
     pub(crate) is_blocked: bool,
-    /// The message that the request refers to, if it had to be loaded from the database.
-    pub(crate) target_message: Option<Arc<LoggedMessage>>,
+    /// Messages older than the history cache, oldest first: the target of a retraction and its possible versions.
+    pub(crate) uncached_messages: Vec<Arc<LoggedMessage>>,
+    /// Whether the room's host has Openfire compatibility enabled. Set only when reading the configuration.
+    pub(crate) is_openfire_compatible: bool,
     /// The room's vCard, if requested.
     pub(crate) vcard: Option<Element>,
 }
@@ -111,9 +113,11 @@ pub(crate) struct Output {
     pub(crate) ephemeral_message: Option<Box<LoggedMessage>>,
     /// Set if the sender's message is broadcast, whether or not it is stored. Used for deduplication.
     pub(crate) broadcast_request_id: Option<RequestId>,
-    /// Tombstone that replaces a retracted message in the log.
-    pub(crate) tombstone: Option<Arc<LoggedMessage>>,
-    /// vCard to store. An empty vCard deletes the current one.
+    /// Tombstones that replace the versions of a retracted message in the log.
+    pub(crate) tombstones: Vec<Arc<LoggedMessage>>,
+    /// Retractions of the message's other versions. Each needs its own stanza ID, so they are committed afterwards.
+    pub(crate) further_retractions: Vec<Stanza>,
+    /// vCard to store.
     pub(crate) vcard: Option<Element>,
     /// Set if the request destroyed the room.
     pub(crate) destruction: Option<DestroyRequest>,
@@ -151,7 +155,8 @@ impl RequestInputs {
             exceeded_limit: OnceLock::new(),
             invitees: BTreeMap::new(),
             is_blocked: false,
-            target_message: None,
+            uncached_messages: Vec::new(),
+            is_openfire_compatible: false,
             vcard: None,
         }
     }

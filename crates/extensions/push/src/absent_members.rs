@@ -21,6 +21,7 @@ use protocol::{
         data_forms::Form,
         hints::Hint,
         muc::{REGISTER_FORM, REGISTER_NICKNAME, REGISTER_OFFLINE},
+        retraction,
         stanza_id::StanzaId,
     },
 };
@@ -346,8 +347,8 @@ impl AbsentMembers {
         let is_present = |resource: &str| present.iter().any(|jid| jid.resource() == Some(resource));
         self.waker.wake_devices(router, account, message, is_present);
 
-        let must_store =
-            present.is_empty() && needs_attention(message) && !Hint::NoStore.is_in(message) && !is_archived(message);
+        let is_needed = needs_attention(message) || retraction::find(message).is_some();
+        let must_store = present.is_empty() && is_needed && !Hint::NoStore.is_in(message) && !is_archived(message);
         if !must_store {
             return Ok(());
         }

@@ -4,11 +4,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use jiff::Timestamp;
-use protocol::Stanza;
+use protocol::{Stanza, ns, xep::retraction};
 use storage::{LogId, ServerClock};
 
 use crate::{
-    message_log::{LoggedMessage, is_subject_change},
+    message_log::{LoggedMessage, is_subject_change, is_tombstone},
     request::HistoryLimits,
     room_request::RoomRequest,
     state::RoomState,
@@ -19,8 +19,14 @@ pub(super) fn send(request: &mut RoomRequest<'_>, limits: HistoryLimits) {
     let clock = &request.inputs.clock;
     let (count, earliest) = effective_limits(request.room, limits, clock.id_to_time(request.sequence));
     let mut bytes_left = limits.bytes.unwrap_or(usize::MAX);
+    let mut slots_left = count;
     let messages: Vec<Stanza> = newest_first(request.room)
-        .take(count)
+        .take(limits.stanzas.unwrap_or(usize::MAX))
+        .take_while(|message| {
+            let has_slot = slots_left > 0;
+            slots_left = slots_left.saturating_sub(usize::from(uses_slot(message)));
+            has_slot
+        })
         .take_while(|message| clock.id_to_time(message.id) >= earliest)
         .map(|message| message.to_delayed(&request.room.jid, clock))
         .take_while(|message| {
@@ -38,7 +44,15 @@ pub(super) fn send(request: &mut RoomRequest<'_>, limits: HistoryLimits) {
 pub(crate) fn needs_older_history(room: &RoomState, limits: HistoryLimits, now: LogId, clock: &ServerClock) -> bool {
     let (count, earliest) = effective_limits(room, limits, clock.id_to_time(now));
     let has_earlier = newest_first(room).any(|message| clock.id_to_time(message.id) < earliest);
-    limits.bytes != Some(0) && !has_earlier && newest_first(room).count() < count
+    limits.bytes != Some(0) && !has_earlier && newest_first(room).filter(|message| uses_slot(message)).count() < count
+}
+
+/// Returns whether a message counts against the room's history limit. Retractions and tombstones do not, or cleaning
+/// up after a spammer would leave newcomers with no conversation to read.
+fn uses_slot(message: &LoggedMessage) -> bool {
+    let stanza = &message.stanza;
+    let has_text = stanza.has("body", ns::CLIENT) && !stanza.has("fallback", ns::FALLBACK);
+    has_text || !is_tombstone(stanza) && retraction::find(stanza).is_none()
 }
 
 /// Returns the maximum number of messages to send and the earliest timestamp to include.

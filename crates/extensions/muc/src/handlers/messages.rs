@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use protocol::{Child, Condition, Jid, Kind, Stanza, StanzaError, xep::retraction::is_retraction};
 
-use super::{admission, slow_mode};
+use super::{admission, retraction, slow_mode};
 use crate::{
     message_log::{LoggedMessage, RequestId, should_log},
     notification::{Notification, occupant_id, strip_reserved},
@@ -22,6 +22,7 @@ pub(super) fn send_groupchat(request: &mut RoomRequest<'_>, retractions: &[Child
             "visitors may not speak in this room",
         ));
     }
+    retraction::check_correction(request)?;
     slow_mode::check(request)?;
     admission::unlock(request);
     send_to_all(request, &occupant, retractions);

@@ -35,7 +35,7 @@ use protocol::{
 pub(crate) use history::needs_older_history;
 pub(crate) use leave::remove_session;
 pub(crate) use membership::{change_groups, remove_blocked};
-pub(crate) use retraction::moderate;
+pub(crate) use retraction::{announce as announce_retraction, moderate};
 pub(crate) use slots::{OCCUPANT_SLOTS, StrangerSlots};
 pub(crate) use slow_mode::Cooldowns;
 

@@ -3,6 +3,9 @@
 //!
 //! Both protocols have a legacy format that wraps the payload in `<apply-to/>` (XEP-0422). Many clients support only
 //! one format, so the room accepts either and sends both.
+//!
+//! A moderation notice has no fallback body. A client that supports neither format could not tell which message it
+//! refers to, so removing 60 spam messages would only show that client 60 more.
 
 use std::sync::Arc;
 
@@ -14,17 +17,20 @@ use storage::LogId;
 
 use super::messages;
 use crate::{
-    administration::is_service, message_log::LoggedMessage, notification::occupant_id, permissions::Permission,
+    administration::is_service,
+    corrections,
+    message_log::{LoggedMessage, is_tombstone},
+    notification::occupant_id,
+    permissions::Permission,
     room_request::RoomRequest,
 };
-
-/// Fallback body (XEP-0428) for clients that support neither format.
-const FALLBACK: &str = "A moderator has retracted a message, but your app cannot hide it.";
 
 /// Retracts one of the sender's own messages and broadcasts the retraction.
 pub(super) fn retract(request: &mut RoomRequest<'_>, id: &str) -> Result<(), StanzaError> {
     let by_stanza_id = id.parse().ok().and_then(|id| find(request, id));
-    let Some(message) = by_stanza_id.or_else(|| find_own(request, id)) else {
+    // Older clients use their own ID instead of the stanza ID.
+    let by_client_id = || corrections::find_own(&request.room.messages, request.sender, id).cloned();
+    let Some(message) = by_stanza_id.or_else(by_client_id) else {
         // Broadcast anyway: clients may still have a message that the room did not store.
         let unverified_retraction = retraction::find(request.stanza).cloned();
         return messages::send_groupchat(request, unverified_retraction.as_slice());
@@ -36,11 +42,19 @@ pub(super) fn retract(request: &mut RoomRequest<'_>, id: &str) -> Result<(), Sta
         ));
     }
 
-    let tombstones = [
-        tombstone(request).maybe_attr("id", request.stanza.id.as_deref()),
-        retraction::legacy_marker(&message.stanza, request.inputs.clock.id_to_time(request.sequence)),
-    ];
-    replace_with_tombstones(request, &message, &tombstones);
+    let now = request.inputs.clock.id_to_time(request.sequence);
+    let marker = tombstone(request).maybe_attr("id", request.stanza.id.as_deref());
+    let markers = |version: &Stanza| [marker.clone(), retraction::legacy_marker(version, now)];
+    let author = request.occupant()?;
+    for version in replace_with_tombstones(request, &message, markers) {
+        let id = version.to_string();
+        let further = Stanza::message(MessageType::Groupchat)
+            .from(author.occupant_jid.clone())
+            .child(&Element::new("retract", ns::RETRACT).attr("id", &id))
+            .child(&apply_to(&id).child(Element::new("retract", ns::LEGACY_RETRACT)))
+            .child(&occupant_id(&author.id));
+        request.output.further_retractions.push(further);
+    }
 
     let requested_id = request
         .stanza
@@ -70,48 +84,52 @@ pub(crate) fn moderate(request: &mut RoomRequest<'_>, id: LogId, reason: Option<
             .child(inner)
             .children_from(reason(ns::LEGACY_MODERATE))
     };
-    let tombstones = [
-        current_format(tombstone(request)),
-        legacy_format(retraction::legacy_marker(
-            &message.stanza,
-            request.inputs.clock.id_to_time(request.sequence),
-        )),
-    ];
-    replace_with_tombstones(request, &message, &tombstones);
+    let now = request.inputs.clock.id_to_time(request.sequence);
+    let marker = current_format(tombstone(request));
+    let markers = |version: &Stanza| [marker.clone(), legacy_format(retraction::legacy_marker(version, now))];
+    let other_versions = replace_with_tombstones(request, &message, markers);
 
-    let id = id.to_string();
-    let announcement = Stanza::message(MessageType::Groupchat)
-        .from(request.room.jid.clone())
-        .id(&request.sequence.to_string())
-        .child(&current_format(Element::new("retract", ns::RETRACT).attr("id", &id)))
-        .child(&apply_to(&id).child(legacy_format(Element::new("retract", ns::LEGACY_RETRACT))))
-        .child(&Element::new("fallback", ns::FALLBACK).attr("for", ns::RETRACT))
-        .child(&Element::new("body", ns::CLIENT).text(FALLBACK));
-    messages::publish(request, announcement);
+    let room = request.room.jid.clone();
+    let notice = |version: LogId| {
+        let id = version.to_string();
+        Stanza::message(MessageType::Groupchat)
+            .from(room.clone())
+            .child(&current_format(Element::new("retract", ns::RETRACT).attr("id", &id)))
+            .child(&apply_to(&id).child(legacy_format(Element::new("retract", ns::LEGACY_RETRACT))))
+    };
+    request.output.further_retractions = other_versions.into_iter().map(notice).collect();
+    announce(request, notice(id));
     Ok(())
 }
 
-/// Finds a message by stanza ID, either in the history cache or prefetched from the database.
-fn find(request: &RoomRequest<'_>, id: LogId) -> Option<Arc<LoggedMessage>> {
-    let in_memory = request.room.messages.iter().find(|message| message.id == id);
-    in_memory
-        .or(request
-            .inputs
-            .target_message
-            .as_ref()
-            .filter(|message| message.id == id))
-        .cloned()
+/// Stores and broadcasts a retraction that the room has built.
+pub(crate) fn announce(request: &mut RoomRequest<'_>, retraction: Stanza) {
+    let id = request.sequence.to_string();
+    messages::publish(request, retraction.id(&id));
 }
 
-/// Finds the sender's latest cached message with this client-assigned ID, which older clients use instead of the stanza
-/// ID.
-fn find_own(request: &RoomRequest<'_>, id: &str) -> Option<Arc<LoggedMessage>> {
-    let has_id =
-        |stanza: &Stanza| stanza.id.as_deref() == Some(id) || retraction::origin_id(stanza).as_deref() == Some(id);
-    let mut messages = request.room.messages.iter().rev();
-    let found =
-        messages.find(|message| message.sender.bare_str() == request.sender.bare_str() && has_id(&message.stanza));
-    found.cloned()
+/// Rejects a correction of a recently retracted message, which would bring that message back.
+pub(super) fn check_correction(request: &RoomRequest<'_>) -> Result<(), StanzaError> {
+    let original = corrections::corrected_id(request.stanza)
+        .and_then(|id| corrections::find_own(&request.room.messages, request.sender, &id));
+    if original.is_some_and(|original| is_tombstone(&original.stanza)) {
+        return Err(StanzaError::with_text(
+            Condition::NotAcceptable,
+            "a retracted message cannot be corrected",
+        ));
+    }
+    Ok(())
+}
+
+/// Finds a message by stanza ID.
+fn find(request: &RoomRequest<'_>, id: LogId) -> Option<Arc<LoggedMessage>> {
+    known_messages(request).find(|message| message.id == id).cloned()
+}
+
+/// Returns the messages prefetched from the database, followed by the history cache.
+fn known_messages<'a>(request: &'a RoomRequest<'_>) -> impl Iterator<Item = &'a Arc<LoggedMessage>> {
+    let uncached = request.inputs.uncached_messages.iter();
+    uncached.chain(request.room.messages.iter())
 }
 
 fn apply_to(id: &str) -> Element {
@@ -145,15 +163,35 @@ fn moderated_element(request: &RoomRequest<'_>) -> Result<Element, StanzaError> 
         .child(occupant_id(&moderator.id)))
 }
 
-/// Replaces a message's content with tombstones in both the cache and the log, keeping the sender's occupant ID.
-fn replace_with_tombstones(request: &mut RoomRequest<'_>, message: &LoggedMessage, tombstones: &[Element]) {
-    let mut stanza = message.stanza.clone();
-    stanza.children.retain(|child| child.is("occupant-id", ns::OCCUPANT_ID));
-    stanza.children.extend(tombstones.iter().map(Child::from_element));
-    let replacement = Arc::new(LoggedMessage {
-        stanza,
-        ..message.clone()
-    });
-    Arc::make_mut(&mut request.room.messages).replace(Arc::clone(&replacement));
-    request.output.tombstone = Some(replacement);
+/// Replaces the content of every version of `target` with `markers`, in both the cache and the log.
+///
+/// Returns the other versions whose retraction must be announced. A client knows a corrected message by the stanza ID
+/// of either its first or its latest version.
+fn replace_with_tombstones(
+    request: &mut RoomRequest<'_>,
+    target: &LoggedMessage,
+    markers: impl Fn(&Stanza) -> [Element; 2],
+) -> Vec<LogId> {
+    let mut versions = corrections::versions(target, known_messages(request));
+    versions.retain(|version| version.id == target.id || !is_tombstone(&version.stanza));
+    for version in &versions {
+        let mut stanza = version.stanza.clone();
+        stanza.children.retain(|child| child.is("occupant-id", ns::OCCUPANT_ID));
+        // The link lets clients show a single tombstone, and lets a retry find the remaining versions.
+        let elements = markers(&version.stanza)
+            .into_iter()
+            .chain(corrections::link(&version.stanza));
+        stanza
+            .children
+            .extend(elements.map(|element| Child::from_element(&element)));
+        let tombstone = Arc::new(LoggedMessage {
+            stanza,
+            ..LoggedMessage::clone(version)
+        });
+        Arc::make_mut(&mut request.room.messages).replace(Arc::clone(&tombstone));
+        request.output.tombstones.push(tombstone);
+    }
+
+    let ends = versions.first().into_iter().chain(versions.last());
+    ends.map(|version| version.id).filter(|id| *id != target.id).collect()
 }

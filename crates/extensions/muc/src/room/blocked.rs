@@ -3,13 +3,13 @@
 
 use std::time::Duration;
 
-use protocol::{Jid, PresenceType, Stanza, StanzaError, ns};
+use protocol::{Jid, PresenceType, Stanza, StanzaError};
 use storage::LogId;
 
 use super::Room;
 use crate::{
     handlers::{moderate, remove_blocked},
-    message_log::LoggedMessage,
+    message_log::{LoggedMessage, is_tombstone},
     room_request::{RequestInputs, RoomRequest},
 };
 
@@ -47,9 +47,7 @@ impl Room {
 
         let since = cx.storage().log().next_id().timestamp() - MAX_RETRACTION_AGE;
         let is_spam = |message: &LoggedMessage| {
-            message.id.timestamp() >= since
-                && is_blocked(&message.sender)
-                && !message.stanza.has("retracted", ns::RETRACT)
+            message.id.timestamp() >= since && is_blocked(&message.sender) && !is_tombstone(&message.stanza)
         };
         let messages = self.state.messages.iter().filter(|message| is_spam(message));
         let messages: Vec<LogId> = messages.map(|message| message.id).collect();

@@ -11,7 +11,7 @@ use super::{Room, requests::no_such_room};
 use crate::{
     fan_out::FanOut,
     ghosts::{self, Liveness},
-    handlers::remove_session,
+    handlers::{announce_retraction, remove_session},
     message_log::RequestId,
     notification::{Cause, Notification, status},
     persist,
@@ -72,6 +72,23 @@ impl Room {
             request.as_slice(),
         );
         Ok(())
+    }
+
+    /// Commits [`Output::further_retractions`] on behalf of `sender`, whose request has already been acked.
+    pub(super) async fn announce_retractions(&mut self, sender: &Jid, retractions: Vec<Stanza>) {
+        for retraction in retractions {
+            let inputs = RequestInputs::new(&self.shared, &self.cx);
+            let sequence = self.cx.storage().log().next_id();
+            let stanza = Stanza::presence(PresenceType::Available).from(sender.clone());
+            let mut after = self.state.clone();
+            let mut request = RoomRequest::internal(&mut after, &stanza, sequence, &inputs);
+            announce_retraction(&mut request, retraction);
+            let output = request.output;
+            if let Err(error) = self.commit(after, sequence, output, None).await {
+                tracing::warn!(target: "muc", room = %self.state.jid, ?error, "failed to announce retracted correction");
+                return;
+            }
+        }
     }
 
     /// Maps a storage failure to the stanza error returned to the sender.

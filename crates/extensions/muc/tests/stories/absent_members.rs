@@ -214,6 +214,24 @@ async fn unarchived_messages_are_queued_without_crowding_out_contacts() {
 }
 
 #[tokio::test]
+async fn moderation_follows_an_unarchived_message_into_the_offline_queue() {
+    let mut story = Story::with_closed_app(ROOM).await;
+    let no_archive = [("muc#roomconfig_enablearchiving", "0")];
+    story.crone.sends(&configure(&no_archive)).await;
+    story.crone.skips();
+    assert_eq!(story.wakes(BODY).await, ["phone"]);
+    let id = crate::corrections::last_stanza_id(&mut story.crone);
+    story.crone.sends(&crate::corrections::moderate(&id)).await;
+    assert_eq!(story.wakes("").await, NO_DEVICES);
+
+    let mut phone = story.server.harness.client(PHONE).await.waiting_for_tasks();
+    phone.sends("<presence/>").await;
+    let queued = crate::support::received(&mut phone);
+    let notice = format!("<retract xmlns='urn:xmpp:message-retract:1' id='{id}'>");
+    assert!(queued.contains(&notice), "{queued}");
+}
+
+#[tokio::test]
 async fn delivery_stops_on_membership_loss_or_block() {
     for (affiliation, expected) in [("admin", 1), ("none", 0), ("outcast", 0)] {
         let mut story = Story::with_closed_app(ROOM).await;

@@ -9,6 +9,7 @@ mod bulk;
 mod bursts;
 mod cluster;
 mod compliance;
+mod corrections;
 mod discovery;
 mod errors;
 mod failures;

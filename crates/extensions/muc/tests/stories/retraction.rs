@@ -112,7 +112,6 @@ async fn moderation_in_either_format_is_broadcast_in_both() {
                  <apply-to xmlns='urn:xmpp:fasten:0' id='{id}'>\
                  <moderated xmlns='urn:xmpp:message-moderate:0' by='{FIRST}'>\
                  <retract xmlns='urn:xmpp:message-retract:0'/><reason>Spam</reason></moderated></apply-to>\
-                 <fallback xmlns='urn:xmpp:fallback:0' for='urn:xmpp:message-retract:1'/><body>*</body>\
                  <stanza-id xmlns='urn:xmpp:sid:0' id='*' by='{ROOM}'/></message>"
             )
         };
@@ -129,8 +128,8 @@ async fn moderation_in_either_format_is_broadcast_in_both() {
             .map(|stanza| stanza.to_xml())
             .collect();
         for kept in [archive, history(&server).await] {
-            assert!(!kept.contains("potions"), "{kept}");
-            for note in ["retract:0' stamp=", "retract:1' stamp=", "<apply-to", "<fallback"] {
+            assert!(!kept.contains("<body"), "{kept}");
+            for note in ["retract:0' stamp=", "retract:1' stamp=", "<apply-to"] {
                 assert!(kept.contains(note), "{note} in {kept}");
             }
         }

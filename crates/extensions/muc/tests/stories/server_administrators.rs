@@ -161,7 +161,6 @@ async fn administrator_retraction_is_attributed_to_room() {
          <retract xmlns='urn:xmpp:message-retract:1' id='{}'>\
          <moderated xmlns='urn:xmpp:message-moderate:1' by='{ROOM}'/></retract>\
          <apply-to xmlns='urn:xmpp:fasten:0' id='*'>*</apply-to>\
-         <fallback xmlns='urn:xmpp:fallback:0' for='*'/><body>*</body>\
          <stanza-id xmlns='urn:xmpp:sid:0' id='*' by='{ROOM}'/></message>",
         id.id
     ));

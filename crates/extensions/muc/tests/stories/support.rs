@@ -141,6 +141,12 @@ pub(crate) fn done(id: &str, to: &str) -> String {
     format!("<iq type='result' id='{id}' from='{ROOM}' to='{to}'/>")
 }
 
+/// Drains the client's stanzas and returns their XML.
+pub(crate) fn received(client: &mut Client) -> String {
+    let stanzas = std::iter::from_fn(|| client.next_stanza());
+    stanzas.map(|stanza| stanza.to_xml()).collect()
+}
+
 /// Attempts a join that must fail, and returns the error condition.
 pub(crate) async fn join_error(client: &mut Client, occupant: &str) -> Condition {
     send_expecting_error(client, &join(occupant)).await

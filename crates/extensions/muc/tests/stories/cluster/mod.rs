@@ -13,4 +13,4 @@ mod moves;
 mod order;
 mod private_messages;
 mod rejoin;
-mod support;
+pub(crate) mod support;
