@@ -78,6 +78,7 @@ pub use lookups::{ArchivedRoom, RoomArchive};
 pub use message_log::archived_message;
 pub use occupant_counts::OccupantCounts;
 pub use ownership::{ClusterOwnership, Ownership, RoomClaim, RoomClaimOutcome};
+pub use request::mark_as_join;
 pub use service::Rooms;
 pub use settings::{CreationPolicy, LiveSettings, RoomDefaults, Settings};
 

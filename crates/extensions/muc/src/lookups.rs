@@ -119,7 +119,7 @@ fn check_rules(
             .iter()
             .try_for_each(|invitation| cx.check_relayed(stanza, &invitation.to)),
         Request::Message(MessageRequest::Decline(response)) => cx.check_relayed(stanza, &response.to),
-        Request::Presence(PresenceRequest::Update(nick))
+        Request::Presence(PresenceRequest::Update(Some(nick)))
             if sender_occupant.is_some_and(|sender_occupant| sender_occupant.nick != *nick) =>
         {
             check_nick(nick.as_str())

@@ -30,6 +30,8 @@ const MAX_PRESENCE_BYTES: usize = 16 * 1024;
 const MAX_REASON_BYTES: usize = 500;
 /// Maximum length of the text in an invitation or decline, which the room sends from its own JID.
 const MAX_INVITATION_BYTES: usize = 2000;
+/// Namespace of the marker that [`mark_as_join`] adds. Forging it only unlocks a room that the sender is creating.
+const LEGACY_JOIN_NS: &str = "urn:hearth:room:join";
 
 /// A parsed stanza addressed to a room or one of its occupants.
 #[derive(Debug)]
@@ -46,13 +48,13 @@ pub(crate) enum Request {
     Iq(IqRequest),
 }
 
-/// A presence addressed to an occupant JID.
+/// The action requested by a presence stanza.
 #[derive(Debug)]
 pub(crate) enum PresenceRequest {
     /// Joins the room (XEP-0045 §7.2).
     Join(Join),
-    /// Changes the nickname, availability, or both (§7.6, §7.7).
-    Update(Nickname),
+    /// Changes the nickname, availability, or both (§7.6, §7.7). Without a nickname, the current one is kept.
+    Update(Option<Nickname>),
     /// Leaves the room (§7.14).
     Leave,
 }
@@ -63,6 +65,8 @@ pub(crate) struct Join {
     pub(crate) nick: Nickname,
     pub(crate) password: Option<String>,
     pub(crate) history: HistoryLimits,
+    /// Whether the client omitted the `<x/>` element, which [`mark_as_join`] then added.
+    pub(crate) is_legacy: bool,
 }
 
 /// Client-requested limits on the discussion history (§7.2.14).
@@ -119,8 +123,8 @@ pub(crate) enum IqRequest {
     Info(Option<String>),
     /// A `disco#items` query, with its disco node if any.
     Items(Option<String>),
-    /// Retrieves an affiliation or role list.
-    ReadList(Item),
+    /// Retrieves affiliation or role lists.
+    ReadList(Vec<Item>),
     /// Changes affiliations or roles.
     ChangeLists(Vec<Item>),
     ReadConfiguration,
@@ -217,9 +221,7 @@ fn not_acceptable(text: &'static str) -> StanzaError {
 }
 
 fn parse_available(stanza: &Stanza, nick: Option<&str>, room: &Jid) -> Result<PresenceRequest, StanzaError> {
-    // §7.2.1: a presence must be addressed to a nickname.
-    let nick = nick.ok_or_else(|| StanzaError::with_text(Condition::JidMalformed, "a nickname is required"))?;
-    let nick = Nickname::parse(nick, room)?;
+    let nick = nick.map(|nick| Nickname::parse(nick, room)).transpose()?;
     if stanza.size() > MAX_PRESENCE_BYTES {
         return Err(not_acceptable("the presence is too large for a room"));
     }
@@ -227,13 +229,25 @@ fn parse_available(stanza: &Stanza, nick: Option<&str>, room: &Jid) -> Result<Pr
         return Ok(PresenceRequest::Update(nick));
     };
     Ok(PresenceRequest::Join(Join {
-        nick,
+        nick: nick.ok_or_else(nickname_required)?,
         password: join.find("password", ns::MUC).map(Element::own_text),
         history: join
             .find("history", ns::MUC)
             .map(HistoryLimits::parse)
             .unwrap_or_default(),
+        is_legacy: join.find("legacy", LEGACY_JOIN_NS).is_some(),
     }))
+}
+
+/// §7.2.1: a user who is not in the room must address presence to a nickname.
+pub(crate) fn nickname_required() -> StanzaError {
+    StanzaError::with_text(Condition::JidMalformed, "a nickname is required")
+}
+
+/// Turns a presence without the MUC `<x/>` element into a join from a client that cannot configure rooms.
+pub fn mark_as_join(presence: &mut Stanza) {
+    let join = Element::new("x", ns::MUC).child(Element::new("legacy", LEGACY_JOIN_NS));
+    presence.children.push(Child::from_element(&join));
 }
 
 impl HistoryLimits {
@@ -346,7 +360,7 @@ fn parse_iq(stanza: &Stanza, room: &Jid, is_set: bool) -> Result<IqRequest, Stan
 
 fn parse_admin_query(payload: &Element, is_set: bool) -> Result<IqRequest, StanzaError> {
     let items = payload.elements().filter(|item| item.is("item", ns::MUC_ADMIN));
-    let mut items: Vec<Item> = items.map(Item::parse).collect::<Result<_, _>>()?;
+    let items: Vec<Item> = items.map(Item::parse).collect::<Result<_, _>>()?;
     if items.len() > MAX_CHANGES {
         return Err(not_acceptable("too many changes; split them across several requests"));
     }
@@ -354,14 +368,10 @@ fn parse_admin_query(payload: &Element, is_set: bool) -> Result<IqRequest, Stanz
     if reasons.any(|reason| reason.len() > MAX_REASON_BYTES) {
         return Err(not_acceptable("the reason is too long"));
     }
-    match (items.pop(), is_set) {
-        (Some(last), true) => {
-            items.push(last);
-            Ok(IqRequest::ChangeLists(items))
-        }
-        (Some(item), false) if items.is_empty() && (item.affiliation.is_some() || item.role.is_some()) => {
-            Ok(IqRequest::ReadList(item))
-        }
+    let names_list = |item: &Item| item.affiliation.is_some() || item.role.is_some();
+    match is_set {
+        true if !items.is_empty() => Ok(IqRequest::ChangeLists(items)),
+        false if !items.is_empty() && items.iter().all(names_list) => Ok(IqRequest::ReadList(items)),
         _ => Err(bad_request("an item with an affiliation or role is required")),
     }
 }

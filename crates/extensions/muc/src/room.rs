@@ -71,7 +71,8 @@ pub(crate) use resync::RoomResync;
 
 /// Interval for periodic housekeeping.
 const TICK: Duration = Duration::from_secs(1);
-/// Time after which a new room that has not been configured unlocks with the default configuration (XEP-0045 §10.1.1).
+/// Time for which a new room stays locked once its creator has requested the configuration form (XEP-0045 §10.1.1).
+/// Without that request, it unlocks after [`lock_secs`](crate::Settings::lock_secs).
 const UNLOCK_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Input to a room task.

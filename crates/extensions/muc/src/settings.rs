@@ -58,6 +58,11 @@ pub struct Settings {
     #[property("muc.rejoin_secs", "Rejoin grace period for temporary rooms", range = 1..=DAY)]
     #[default(900)]
     pub rejoin_secs: u32,
+    /// Only its creator can join a new room until it is configured. If the creator's client does not start configuring
+    /// it within this time, the room opens with the default settings. If set to 0, new rooms are never locked.
+    #[property("muc.lock_secs", "Unconfigured rooms open after", range = 0..=DAY)]
+    #[default(30)]
+    pub lock_secs: u32,
     /// A room that has been empty for this long is removed from memory. It stays in the database.
     #[property("muc.unload_secs", "Empty rooms are unloaded after", range = 1..=DAY)]
     #[default(300)]

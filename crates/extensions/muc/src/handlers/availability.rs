@@ -5,17 +5,25 @@ use std::sync::Arc;
 use protocol::{Children, PresenceType, StanzaError};
 
 use super::{join, leave, nicknames, slots};
-use crate::{nickname::Nickname, notification::Cause, occupants::Occupant, room_request::RoomRequest};
+use crate::{
+    nickname::Nickname, notification::Cause, occupants::Occupant, request::nickname_required, room_request::RoomRequest,
+};
 
 /// Updates the sender's availability, nickname, or both.
-pub(super) fn update(request: &mut RoomRequest<'_>, nick: &Nickname) -> Result<(), StanzaError> {
+// COMPAT(Spark, 3.0.2): sends status changes to the room's bare JID, in which case `nick` is `None`.
+pub(super) fn update(request: &mut RoomRequest<'_>, nick: Option<&Nickname>) -> Result<(), StanzaError> {
     let Some(occupant) = request.room.occupants.by_session(request.sender).cloned() else {
+        if nick.is_none() {
+            return Err(nickname_required());
+        }
         leave::kick_non_occupant(request);
         return Ok(());
     };
     let presence = join::sanitized_presence(request, request.privileges());
     slots::check_quota(request, &presence)?;
-    if occupant.nick != *nick {
+    if let Some(nick) = nick
+        && occupant.nick != *nick
+    {
         return nicknames::change(request, &occupant, nick, presence);
     }
     let updated = set_presence(request, &occupant, presence);

@@ -32,6 +32,8 @@ const LIST_FIELDS: [(&str, StaticText, Affiliation); 2] = [
         Affiliation::Admin,
     ),
 ];
+/// The form field that requests a public log, which Hearth does not offer.
+const PUBLIC_LOG: &str = "muc#roomconfig_enablelogging";
 
 /// Responds with the configuration form.
 pub(super) fn read(request: &RoomRequest<'_>) -> Result<Reply, StanzaError> {
@@ -43,6 +45,11 @@ pub(super) fn read(request: &RoomRequest<'_>) -> Result<Reply, StanzaError> {
     });
     let mut form = request.room.config.form();
     form.fields.extend(lists);
+    // COMPAT(Smack, 3.2): throws if an app answers a field that the form lacks, and Openfire's form has this one.
+    if request.inputs.is_openfire_compatible && !is_service(request.sender, &request.room.jid) {
+        let public_log = Field::new(PUBLIC_LOG, FieldKind::Boolean).label("Public log (has no effect)");
+        form.fields.push(public_log.value("0"));
+    }
     let mut form = form.to_element();
     add_validation(&mut form);
     Ok(Reply::Result(Element::new("query", ns::MUC_OWNER).child(form)))
@@ -86,7 +93,7 @@ fn check_field_names(form: &Form) -> Result<(), StanzaError> {
     let mut names = form.fields.iter().filter_map(|field| field.var.as_deref());
     match names.find(|var| !is_known(var)) {
         None => Ok(()),
-        Some("muc#roomconfig_enablelogging") => Err(StanzaError::with_text(
+        Some(PUBLIC_LOG) => Err(StanzaError::with_text(
             Condition::NotAcceptable,
             "public logging is not supported; use muc#roomconfig_enablearchiving to enable or disable the archive",
         )),

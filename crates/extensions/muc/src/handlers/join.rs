@@ -23,6 +23,9 @@ pub(super) fn handle(request: &mut RoomRequest<'_>, join: &Join) -> Result<(), S
     password::check(request, join)?;
     password::protect_new_room(request, join)?;
     slots::acquire(request)?;
+    if request.inputs.is_new_room && (join.is_legacy || request.inputs.settings.lock_secs == 0) {
+        admission::unlock(request);
+    }
 
     let (nick, is_nick_assigned) = nicknames::choose(request, &join.nick)?;
     let mut occupant = match request.room.occupants.by_nick(nick.as_str()) {

@@ -1,9 +1,9 @@
 //! Retrieving affiliation and role lists (XEP-0045 §8.5, §9.2, §9.5, §9.8, §10.5, §10.8).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use protocol::{
-    Condition, Element, Jid, StanzaError, ns,
+    Element, Jid, StanzaError, ns,
     xep::muc::{Affiliation, Item, Role},
 };
 
@@ -12,13 +12,19 @@ use crate::{
     room_request::{Reply, RoomRequest},
 };
 
-/// Responds with the list for the requested affiliation or role.
-pub(super) fn read(request: &RoomRequest<'_>, requested: &Item) -> Result<Reply, StanzaError> {
-    let items = match (requested.affiliation, requested.role) {
-        (Some(affiliation), _) => list_by_affiliation(request, affiliation)?,
-        (None, Some(role)) => list_by_role(request, role)?,
-        (None, None) => return Err(Condition::BadRequest.into()),
-    };
+/// Responds with the lists for the requested affiliations and roles. Openfire's clients may request several at once.
+pub(super) fn read(request: &RoomRequest<'_>, requested: &[Item]) -> Result<Reply, StanzaError> {
+    let without_affiliation = requested.iter().filter(|item| item.affiliation.is_none());
+    let roles: BTreeSet<Role> = without_affiliation.filter_map(|item| item.role).collect();
+    let affiliations: BTreeSet<Affiliation> = requested.iter().filter_map(|item| item.affiliation).collect();
+
+    let mut items = Vec::new();
+    for affiliation in affiliations {
+        items.extend(list_by_affiliation(request, affiliation)?);
+    }
+    for role in roles {
+        items.extend(list_by_role(request, role)?);
+    }
     let items = items.iter().map(|item| item.to_element(ns::MUC_ADMIN));
     Ok(Reply::Result(Element::new("query", ns::MUC_ADMIN).children_from(items)))
 }

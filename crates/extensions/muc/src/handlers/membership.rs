@@ -35,10 +35,7 @@ pub(super) fn change_lists(request: &mut RoomRequest<'_>, items: &[Item]) -> Res
         match (item.affiliation, item.role) {
             (Some(affiliation), None) => change_affiliation(request, item, affiliation)?,
             (Some(affiliation), Some(role)) => change_affiliation_and_role(request, item, affiliation, role)?,
-            (None, Some(role)) => {
-                let nick = item.nick.as_deref().ok_or(Condition::BadRequest)?;
-                roles::change(request, nick, role, item.reason.as_deref())?;
-            }
+            (None, Some(role)) => roles::change_item(request, item, role)?,
             (None, None) => return Err(Condition::BadRequest.into()),
         }
     }

@@ -63,7 +63,7 @@ pub(crate) fn handle(request: &mut RoomRequest<'_>, parsed: Request) -> Result<R
 fn handle_presence(request: &mut RoomRequest<'_>, parsed: PresenceRequest) -> Result<(), StanzaError> {
     match parsed {
         PresenceRequest::Join(join) => join::handle(request, &join),
-        PresenceRequest::Update(nick) => availability::update(request, &nick),
+        PresenceRequest::Update(nick) => availability::update(request, nick.as_ref()),
         PresenceRequest::Leave => {
             leave::leave(request);
             Ok(())
@@ -99,7 +99,7 @@ fn handle_iq(request: &mut RoomRequest<'_>, parsed: IqRequest) -> Result<Reply, 
         IqRequest::Info(node) => return information::info(request, node.as_deref()),
         IqRequest::Items(node) => return information::items(request, node.as_deref()),
         IqRequest::RunCommand(command) => return hats::run(request, &command),
-        IqRequest::ReadList(item) => return lists::read(request, &item),
+        IqRequest::ReadList(items) => return lists::read(request, &items),
         IqRequest::ChangeLists(items) => membership::change_lists(request, &items)?,
         IqRequest::ReadConfiguration => return configuration::read(request),
         IqRequest::Configure(form) => configuration::configure(request, &form)?,

@@ -4,7 +4,7 @@
 //! The forwarding node resends a stanza until the room acks it, so every path through this module ends in an ack,
 //! unless this node has lost the room.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use protocol::{Condition, Jid, Kind, StanzaError};
 use router::catch_panic;
@@ -238,7 +238,7 @@ impl Room {
             (Request::Presence(PresenceRequest::Join(_)), None) => {
                 let new_room = creation::create(&self.cx, &self.shared, &self.state.jid, sender).await?;
                 self.install(new_room);
-                self.unlock_at = Instant::now() + UNLOCK_TIMEOUT;
+                self.unlock_at = Instant::now() + Duration::from_secs(settings.lock_secs.into());
                 inputs.is_new_room = true;
             }
             (Request::Iq(IqRequest::Create { owner, .. }), None) => {
@@ -256,6 +256,7 @@ impl Room {
         }
 
         let is_reload = matches!(request, Request::Iq(IqRequest::Reload));
+        let is_form_request = matches!(request, Request::Iq(IqRequest::ReadConfiguration));
         let mut after = self.state.clone();
         let room_request = RoomRequest {
             room: &mut after,
@@ -271,6 +272,9 @@ impl Room {
         }
         let mut output = output?;
         output.provenance = Some(forwarded.provenance);
+        if is_form_request {
+            self.unlock_at = self.unlock_at.max(Instant::now() + UNLOCK_TIMEOUT);
+        }
 
         // Attribute a stranger's response to that stranger, so that it counts against the space that the stranger may
         // use in the local recipient's inbox. A response bound for a remote server counts against the requester
