@@ -37,6 +37,7 @@ impl Feature for RoomsFeature {
             Xep(424, "0.4.2"),
             Xep(425, "0.3.0"),
             Xep(433, "0.1.0"),
+            Xep(463, "0.2.0"),
             Xep(486, "0.1.0"),
             Xep(500, "0.1.1"),
         ]

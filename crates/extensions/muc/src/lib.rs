@@ -21,6 +21,7 @@
 
 mod account_removal;
 mod administration;
+mod affiliation_versions;
 mod affiliations;
 mod backpressure;
 mod channel_search;

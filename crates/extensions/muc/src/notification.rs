@@ -7,7 +7,7 @@ use protocol::{
     xep::muc::{Item, Role, user_element},
 };
 
-use crate::{nickname::Nickname, occupants::Occupant, state::RoomState};
+use crate::{affiliation_versions, nickname::Nickname, occupants::Occupant, state::RoomState};
 
 /// MUC status codes (XEP-0045 §16.6.2).
 pub(crate) mod status {
@@ -114,6 +114,7 @@ impl PresenceAnnouncement<'_> {
         };
         let mut stanza = Stanza::presence(*kind).from(occupant.occupant_jid.clone());
         stanza.children.clone_from(&session.presence);
+        affiliation_versions::set_subscribed(&mut stanza.children, false);
         let stanza = stanza
             .child(&user_element(Some(&item), codes))
             .child(&occupant_id(&occupant.id));

@@ -147,7 +147,7 @@ impl Occupants {
         self.session(session)?.id
     }
 
-    fn session(&self, jid: &Jid) -> Option<&OccupantSession> {
+    pub(crate) fn session(&self, jid: &Jid) -> Option<&OccupantSession> {
         self.by_session(jid)?
             .sessions
             .iter()

@@ -15,6 +15,7 @@ use storage::LogId;
 
 use crate::{
     administration::{self, ADMIN_NS, is_service},
+    affiliation_versions::Subscription,
     message_log::is_subject_change,
     nickname::Nickname,
 };
@@ -65,6 +66,7 @@ pub(crate) struct Join {
     pub(crate) nick: Nickname,
     pub(crate) password: Option<String>,
     pub(crate) history: HistoryLimits,
+    pub(crate) subscription: Option<Subscription>,
     /// Whether the client omitted the `<x/>` element, which [`mark_as_join`] then added.
     pub(crate) is_legacy: bool,
 }
@@ -235,6 +237,7 @@ fn parse_available(stanza: &Stanza, nick: Option<&str>, room: &Jid) -> Result<Pr
             .find("history", ns::MUC)
             .map(HistoryLimits::parse)
             .unwrap_or_default(),
+        subscription: Subscription::find_in(&join),
         is_legacy: join.find("legacy", LEGACY_JOIN_NS).is_some(),
     }))
 }

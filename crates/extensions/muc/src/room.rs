@@ -348,7 +348,7 @@ impl Room {
             },
             RoomEvent::NodesChanged => self.on_nodes_changed().await,
             RoomEvent::Undelivered { node, deliveries } => self.missed_deliveries.add_undelivered(node, deliveries),
-            RoomEvent::Purge(jid) => self.state.purge(&jid),
+            RoomEvent::Purge(jid) => self.purge(&jid),
             RoomEvent::GroupsChanged(groups) => self.on_groups_changed(groups.as_deref()).await,
             RoomEvent::RemoveBlocked(response) => {
                 // The caller may have timed out.

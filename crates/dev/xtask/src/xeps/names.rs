@@ -147,6 +147,7 @@ pub(super) const NAMES: &[(u16, &str)] = &[
     (452, "MUC Mention Notifications"),
     (455, "Service Outage Status"),
     (461, "Message Replies"),
+    (463, "MUC Affiliations Versioning"),
     (465, "Pubsub Public Subscriptions"),
     (470, "Pubsub Attachments"),
     (472, "Pubsub Social Feed"),

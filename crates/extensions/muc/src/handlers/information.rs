@@ -11,7 +11,7 @@ use protocol::{
 
 use super::hats;
 use crate::{
-    directory,
+    affiliation_versions, directory,
     permissions::Permission,
     room_request::{Reply, RoomRequest},
     state::RoomState,
@@ -21,7 +21,7 @@ use crate::{
 const OWN_NICKNAME: &str = "x-roomuser-item";
 
 /// Features that every room advertises.
-const FEATURES: [&str; 17] = [
+const FEATURES: [&str; 18] = [
     ns::MUC,
     // Reflected messages keep the client's `id` (§7.4).
     "http://jabber.org/protocol/muc#stable_id",
@@ -32,6 +32,7 @@ const FEATURES: [&str; 17] = [
     ns::PING,
     ns::COMMANDS,
     ns::HATS,
+    affiliation_versions::NS,
     ns::VCARD,
     ns::STANZA_IDS,
     ns::OCCUPANT_ID,

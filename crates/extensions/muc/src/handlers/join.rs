@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
-use protocol::{Children, PresenceType, StanzaError, ns};
+use protocol::{Child, Children, Element, PresenceType, StanzaError, ns};
 
 use super::{admission, availability, avatar, history, nicknames, password, slots, subject};
 use crate::{
-    notification::{Cause, PresenceAnnouncement, status, strip_reserved},
+    affiliation_versions::{is_subscribed, set_subscribed},
+    notification::{Cause, Notification, PresenceAnnouncement, status, strip_reserved},
     occupants::{Occupant, OccupantSession},
     permissions::{Permission, Privileges},
     request::Join,
@@ -40,7 +41,8 @@ pub(super) fn handle(request: &mut RoomRequest<'_>, join: &Join) -> Result<(), S
             sessions: Vec::new(),
         },
     };
-    let presence = sanitized_presence(request, request.room.occupant_privileges(&occupant));
+    let mut presence = sanitized_presence(request, request.room.occupant_privileges(&occupant));
+    set_subscribed(&mut presence, join.subscription.is_some());
     slots::check_quota(request, &presence)?;
     occupant.sessions.push(OccupantSession {
         jid: request.sender.clone(),
@@ -58,7 +60,8 @@ pub(super) fn handle(request: &mut RoomRequest<'_>, join: &Join) -> Result<(), S
 /// Handles a join from a session that is already in the room. The client has lost sync, so it receives the full room
 /// state again (§7.2.1).
 fn rejoin(request: &mut RoomRequest<'_>, existing: &Arc<Occupant>, join: &Join) -> Result<(), StanzaError> {
-    let presence = sanitized_presence(request, request.privileges());
+    let mut presence = sanitized_presence(request, request.privileges());
+    set_subscribed(&mut presence, join.subscription.is_some());
     slots::check_quota(request, &presence)?;
     let required = nicknames::required_nick(request.room, request.sender).cloned();
     let nick = required.as_ref().unwrap_or(&join.nick);
@@ -73,13 +76,15 @@ fn rejoin(request: &mut RoomRequest<'_>, existing: &Arc<Occupant>, join: &Join) 
     Ok(())
 }
 
-/// Returns the presence payloads that may be broadcast for a sender with the given privileges.
+/// Returns the presence payloads to store for a sender with the given privileges.
 pub(super) fn sanitized_presence(request: &RoomRequest<'_>, privileges: Privileges) -> Children {
     let mut children = request.stanza.children.clone();
     strip_reserved(&mut children);
     if !privileges.may(Permission::ShowStatus, &request.room.config) {
         children.retain(|child| !child.is("status", ns::CLIENT));
     }
+    let session = request.room.occupants.session(request.sender);
+    set_subscribed(&mut children, session.is_some_and(is_subscribed));
     children
 }
 
@@ -87,6 +92,10 @@ pub(super) fn sanitized_presence(request: &RoomRequest<'_>, privileges: Privileg
 ///
 /// `is_nick_assigned` is set if the room replaced the requested nickname with the user's reserved one.
 fn send_initial_state(request: &mut RoomRequest<'_>, occupant: &Arc<Occupant>, join: &Join, is_nick_assigned: bool) {
+    // XEP-0463 §5.2.1: the affiliations precede all presence.
+    let subscription = join.subscription.as_ref();
+    let list_version = subscription.and_then(|subscription| subscription.respond(request, occupant));
+
     let cause = Cause::default();
     let others = request
         .room
@@ -110,8 +119,36 @@ fn send_initial_state(request: &mut RoomRequest<'_>, occupant: &Arc<Occupant>, j
         (is_nick_assigned, status::NICKNAME_ASSIGNED),
     ];
     let codes = codes.into_iter().filter_map(|(applies, code)| applies.then_some(code));
-    request.notify_self(occupant, PresenceType::Available, &cause, &codes.collect::<Vec<_>>());
+    let codes: Vec<u16> = codes.collect();
+    match list_version {
+        Some(version) => notify_self_with_version(request, occupant, &codes, &version),
+        None => request.notify_self(occupant, PresenceType::Available, &cause, &codes),
+    }
     avatar::send(request);
     history::send(request, join.history);
     subject::send(request);
+}
+
+/// Sends the self-presence, stating the affiliations `version` only to the joining session. The occupant's other
+/// sessions may not have that version.
+fn notify_self_with_version(request: &mut RoomRequest<'_>, occupant: &Occupant, codes: &[u16], version: &Element) {
+    let announcement = PresenceAnnouncement {
+        occupant,
+        kind: PresenceType::Available,
+        cause: &Cause::default(),
+    };
+    let mut presence = announcement.for_self(request.room, codes);
+    request.reflect_id(occupant, &mut presence);
+
+    let mut others = occupant.jids();
+    others.retain(|session| session != request.sender);
+    if !others.is_empty() {
+        let notification = Notification::directed(presence.clone(), others);
+        request.output.notifications.push(notification);
+    }
+
+    for x in presence.children.iter_mut().filter(|child| child.is("x", ns::MUC_USER)) {
+        *x = Child::from_element(&x.to_element().child(version.clone()));
+    }
+    request.send_to(request.sender, presence);
 }

@@ -9,6 +9,7 @@ use storage::{LogId, RoomId, StorageError};
 
 use super::{Room, requests::no_such_room};
 use crate::{
+    affiliation_versions,
     fan_out::FanOut,
     ghosts::{self, Liveness},
     handlers::{announce_retraction, remove_session},
@@ -153,7 +154,7 @@ impl Room {
         &mut self,
         before: &RoomState,
         sequence: LogId,
-        notifications: Vec<Notification>,
+        mut notifications: Vec<Notification>,
         new_request_ids: &[RequestId],
         acks: &[(u64, i64)],
     ) {
@@ -169,6 +170,11 @@ impl Room {
                 .for_each(|event| self.cx.storage().log().publish(Some(event)));
         }
 
+        notifications.extend(affiliation_versions::changes(
+            before,
+            &self.state,
+            &self.shared.hmac_key,
+        ));
         let fan_out = FanOut {
             before,
             after: &self.state,
@@ -281,6 +287,16 @@ impl Room {
             }
         }
         self.send_ack(request.0, request.1);
+    }
+
+    /// Forgets a deleted account or domain, whose rows the database has already removed.
+    pub(super) fn purge(&mut self, jid: &Jid) {
+        let before = self.state.clone();
+        self.state.purge(jid);
+        // A takeover ends by refreshing every subscriber's lists anyway.
+        if self.takeover.is_none() && before.affiliations != self.state.affiliations {
+            self.publish(&before, self.cx.storage().log().next_id(), Vec::new(), &[], &[]);
+        }
     }
 
     /// Removes sessions that disappeared without leaving the room.

@@ -26,6 +26,7 @@ use storage::LogId;
 
 use super::{Room, gaps::RECOVERY_TIMEOUT, memory::OlderMessages};
 use crate::{
+    affiliation_versions,
     durable_occupancy::is_remote,
     fan_out::{FanOut, full_updates},
     merge::{add_session, announce_new_occupants, catch_up_notifications},
@@ -315,7 +316,18 @@ impl Room {
         }
 
         self.record_removal_routes(node, record);
-        let notifications = catch_up_notifications(&self.state, node, record, &older_messages.messages);
+        let sessions = self
+            .state
+            .occupants
+            .sessions()
+            .filter(|(_, session)| session.node == node);
+        let mut notifications = affiliation_versions::refresh(&self.state, sessions, &self.shared.hmac_key);
+        notifications.extend(catch_up_notifications(
+            &self.state,
+            node,
+            record,
+            &older_messages.messages,
+        ));
         let deliveries = notifications
             .into_iter()
             .map(|Notification { stanza, to, initiator }| Delivery {

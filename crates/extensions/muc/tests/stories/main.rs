@@ -3,6 +3,7 @@
 mod absent_members;
 mod accounts;
 mod administrators;
+mod affiliation_versions;
 mod archive;
 mod avatars;
 mod bulk;

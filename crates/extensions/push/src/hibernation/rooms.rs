@@ -281,8 +281,8 @@ impl Rejoin for JoinedRoom {
     fn set_presence(&mut self, presence: &Stanza) {
         let is_join = |child: &&Child| child.is("x", ns::MUC);
         let join = presence.children.iter().chain(&self.presence).find(is_join);
-        let has_password = |join: &Child| join.to_element().find("password", ns::MUC).is_some();
-        let join = join.filter(|join| join.bytes().len() <= MAX_PRESENCE_BYTES && has_password(join));
+        let is_needed = |join: &Child| join.to_element().elements().any(is_repeated_on_rejoin);
+        let join = join.filter(|join| join.bytes().len() <= MAX_PRESENCE_BYTES && is_needed(join));
         let is_small = presence.size() <= MAX_PRESENCE_BYTES;
         let others = presence.children.iter().filter(|child| is_small && !is_join(child));
         self.presence = others.chain(join).cloned().collect();
@@ -311,10 +311,21 @@ impl Rejoin for JoinedRoom {
         let (muc_elements, others): (Vec<_>, Vec<_>) = self.presence.iter().partition(|child| child.is("x", ns::MUC));
         join.children.extend(others.into_iter().cloned());
         let muc = muc_elements.first().map(|x| x.to_element());
-        let password = muc.as_ref().and_then(|x| x.find("password", ns::MUC)).cloned();
+        let options = muc.iter().flat_map(Element::elements);
+        let options = options.filter(|option| is_repeated_on_rejoin(option));
+        // Drop the attributes, because the affiliations version that the client named is outdated by now.
+        let options = options.map(|option| Element {
+            attributes: Vec::new(),
+            ..option.clone()
+        });
         let history = Element::new("history", ns::MUC).attr("since", datetime::format(self.complete_until));
-        join.child(&Element::new("x", ns::MUC).children_from(password).child(history))
+        join.child(&Element::new("x", ns::MUC).children_from(options).child(history))
     }
+}
+
+/// Returns whether a child of the MUC `<x/>` element is the password or a request for affiliation updates (XEP-0463).
+fn is_repeated_on_rejoin(option: &Element) -> bool {
+    option.is("password", ns::MUC) || option.is("mav", "urn:xmpp:muc:affiliations:1")
 }
 
 /// Tracks each session's rooms and delivers the room messages that were buffered for its device.
@@ -628,6 +639,19 @@ mod tests {
             let (join, secs) = next_due_stanza(rooms).await;
             assert_eq!((join.to_xml(), secs), (expected.to_xml(), 0));
         }
+    }
+
+    #[test]
+    fn rejoin_requests_affiliation_updates_without_the_outdated_version() {
+        let mav = "<mav xmlns='urn:xmpp:muc:affiliations:1'";
+        let join = format!(
+            "<presence to='{OCCUPANT}'><x xmlns='{}'>{mav} since='1'/></x></presence>",
+            ns::MUC
+        );
+        let mut rooms = JoinedRooms::default();
+        rooms.on_presence_sent(&parse(&join));
+        let rejoin = rooms.0[0].join_presence().to_xml();
+        assert!(rejoin.contains(&format!("{mav}/>")), "{rejoin}");
     }
 
     #[test]
