@@ -67,8 +67,7 @@ pub(crate) struct Config {
     pub(crate) is_archived: bool,
     /// Minimum interval between a user's messages (XEP-0500). Zero disables slow mode.
     pub(crate) slow_mode_secs: u32,
-    /// Titles assigned to users (XEP-0317), managed through ad hoc commands rather than the form. Loaded only for rooms
-    /// that have a running task.
+    /// Titles assigned to users (XEP-0317), managed through ad hoc commands rather than the form.
     pub(crate) hats: Hats,
 }
 

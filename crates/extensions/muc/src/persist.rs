@@ -16,7 +16,6 @@ use crate::{
     affiliations::Affiliations,
     config::Config,
     handlers::avatar,
-    hats::Hats,
     message_log::{LoggedMessage, RequestId},
     notification::Recipients,
     room_events,
@@ -53,7 +52,7 @@ pub(crate) async fn load(
         return Ok(None);
     };
     let hats = storage.rooms().hats(room.id).await?;
-    Arc::make_mut(&mut room.state.config).hats = Hats::from_rows(hats);
+    Arc::make_mut(&mut room.state.config).hats.load_assignments(hats);
     let subject = room.state.subject.take();
     for message in load_history(storage, room.id).await? {
         room.recent_request_ids.extend(message.request_id);
@@ -105,7 +104,7 @@ pub(crate) async fn newest_messages(
     }
 }
 
-/// Loads a room without its hats or messages. Destroyed rooms are returned as well.
+/// Loads a room without its hat assignments or messages. Destroyed rooms are returned as well.
 pub(crate) async fn load_without_messages(
     storage: &Storage,
     service: RoomService,

@@ -137,7 +137,7 @@ impl RoomState {
     /// Removes the affiliations and hats of a deleted account or domain. The affected sessions leave on their own.
     pub(crate) fn purge(&mut self, jid: &Jid) {
         Arc::make_mut(&mut self.affiliations).purge(jid);
-        if !self.config.hats.is_empty() {
+        if !self.config.hats.assignments().is_empty() {
             Arc::make_mut(&mut self.config).hats.purge(jid);
         }
     }

@@ -92,7 +92,7 @@ async fn try_handle(
             query.await;
             return Ok(Some(Vec::new()));
         }
-        // Ad hoc commands manage hats (XEP-0317), which are loaded only for running rooms.
+        // Ad hoc commands manage hats (XEP-0317), whose assignments are loaded only for running rooms.
         (Request::Iq(IqRequest::RunCommand(_)), Some(_)) => return Ok(None),
         (Request::Iq(IqRequest::ToOccupant(_) | IqRequest::ResponseToOccupant(_)), None) => {}
         (Request::Iq(_) | Request::Message(MessageRequest::Post(_)), None) => return Err(no_such_room()),

@@ -19,6 +19,7 @@ use super::{
     Config,
     fields::{MAX_TEXT_BYTES, PRIVATE_MESSAGES_FROM, ROLES, SETTINGS, Setting, ValueMut},
 };
+use crate::hats::{HatDefinition, Hats};
 
 /// XEP-0122: Data Forms Validation.
 const VALIDATE: &str = "http://jabber.org/protocol/xdata-validate";
@@ -99,7 +100,7 @@ impl Config {
         self.with_form(&Form::new(FormKind::Submit).field(field))
     }
 
-    /// Serializes the settings as XML for the database. Hats are stored separately.
+    /// Serializes the settings as XML for the database, with hat definitions as the form's items.
     pub(crate) fn to_stored(&self) -> Vec<u8> {
         let mut config = self.clone();
         let mut form = Form::new(FormKind::Submit);
@@ -108,6 +109,7 @@ impl Config {
             var: Some(setting.storage_key().to_owned()),
             ..Field::default()
         }));
+        form.items = self.hats.definitions().iter().map(HatDefinition::to_item).collect();
         form.to_element().to_xml().into_bytes()
     }
 
@@ -123,6 +125,7 @@ impl Config {
                 tracing::warn!(target: "muc", setting = setting.var, ?error, "invalid stored room setting");
             }
         }
+        config.hats = form.map(|form| Hats::from_items(&form.items)).unwrap_or_default();
         config
     }
 }

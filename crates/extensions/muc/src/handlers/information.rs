@@ -159,6 +159,7 @@ fn form(request: &RoomRequest<'_>) -> Form {
         Field::new("muc#roomconfig_allowpm", FieldKind::ListSingle).value(config.private_messages_value()),
         // COMPAT(Gajim, 2026-08): fetches occupants' avatars unless this ejabberd field says that it would fail.
         flag("muc#roomconfig_allow_query_users", config.allows_queries),
+        text("hats#hash", &config.hats.hash().unwrap_or_default()),
     ];
     // Include the name and description even if empty, so that clients can detect an unnamed room.
     let mut form = Form::with_form_type(FormKind::Result, INFO_FORM)

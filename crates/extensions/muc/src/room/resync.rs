@@ -12,7 +12,7 @@ use storage::{Invalidation, RoomId, StorageError};
 use tokio::sync::broadcast::{self, error::RecvError};
 
 use super::Room;
-use crate::{hats::Hats, persist, state::RoomState};
+use crate::{persist, state::RoomState};
 
 /// Number of resync notices that can be queued for a busy room. A room that misses a notice assumes that it is
 /// affected.
@@ -85,7 +85,7 @@ impl Room {
 
         if let Some(mut stored) = stored.filter(|room| room.id == room_id && room.destroyed.is_none()) {
             let hats = storage.rooms().hats(room_id).await?;
-            Arc::make_mut(&mut stored.state.config).hats = Hats::from_rows(hats);
+            Arc::make_mut(&mut stored.state.config).hats.load_assignments(hats);
             if matches_stored(&self.state, &stored.state) {
                 return Ok(());
             }
