@@ -23,6 +23,8 @@ const PACKAGES: &[&str] = &[
     "oidc-provider@8.8.1",
     "stanza@12.22.1",
     "strophe.js@5.0.0",
+    "strophe-1.2@npm:strophe.js@1.2.16",
+    "strophe-1.6@npm:strophe.js@1.6.2",
     // Strophe.js needs these outside a browser.
     "@xmldom/xmldom@0.9.12",
     "saxes@6.0.0",

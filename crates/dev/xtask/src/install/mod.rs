@@ -35,7 +35,7 @@ const INSTALLED_LIST: &str = "installed.txt";
 pub(crate) fn install_full_tier(target: &Path, consent: Consent) -> Result<()> {
     system::install(consent)?;
     python::install_full_tier(target)?;
-    java::install(&target.join("tools/java"))
+    java::install(&target.join("tools"))
 }
 
 /// Empties the directory and runs `install`, unless these packages are already installed there.

@@ -25,6 +25,7 @@ pub(crate) fn provide(prerequisite: Prerequisite, target: &Path) -> Result<()> {
         }
         Prerequisite::Python => python::install(target),
         Prerequisite::JavaScript => javascript::install(target),
+        Prerequisite::Sendxmpp => programs::sendxmpp(target),
         Prerequisite::WebClient => web_client::install(target),
         Prerequisite::Manual => manual::build(target).map(drop),
     }
@@ -58,6 +59,7 @@ pub(crate) fn hint(prerequisite: Prerequisite) -> &'static str {
             "needs Node.js 20.10 or later with npm. Debian 13/Ubuntu 25.04 and later: apt install npm; \
              Fedora: dnf install nodejs-npm; macOS: brew install node"
         }
+        Prerequisite::Sendxmpp => "Debian/Ubuntu: apt install sendxmpp; Fedora: dnf install sendxmpp",
         Prerequisite::WebClient => {
             "Debian/Ubuntu: apt install npm; Fedora: dnf install nodejs-npm; macOS: brew install node"
         }

@@ -154,6 +154,23 @@ fn is_snap(program: &Path) -> bool {
     is_stub || program.canonicalize().is_ok_and(|file| file.ends_with("snap"))
 }
 
+pub(super) fn sendxmpp(target: &Path) -> Result<()> {
+    if expose_from_host(target, &["sendxmpp"])? {
+        return Ok(());
+    }
+
+    let unpacked = UnpackedPackages::install(target, "sendxmpp", &["sendxmpp"])?;
+    // Mirror the system interpreter's module directories, whose names include its version and architecture.
+    let system_directories = command::output(Command::new("/usr/bin/perl").args(["-le", "print for @INC"]))?;
+    let directories = system_directories
+        .lines()
+        .map(|directory| unpacked.root.join(directory.trim_start_matches('/')));
+    unpacked
+        .wrapper("usr/bin/sendxmpp")?
+        .env("PERL5LIB", std::env::join_paths(directories)?)
+        .expose(target, "sendxmpp")
+}
+
 /// Provides a tool that has no runtime dependencies other than shared libraries.
 pub(super) fn utility(target: &Path, name: &str, package: &str) -> Result<()> {
     if expose_from_host(target, &[name])? {

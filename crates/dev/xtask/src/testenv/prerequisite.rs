@@ -32,6 +32,8 @@ pub enum Prerequisite {
     Python,
     /// Node.js with third-party client libraries and axe-core.
     JavaScript,
+    /// The Perl program sendxmpp.
+    Sendxmpp,
     /// Converse.js.
     WebClient,
     /// The manual, rendered by mdBook.
@@ -40,13 +42,14 @@ pub enum Prerequisite {
 
 impl Prerequisite {
     /// Every prerequisite, in installation order.
-    pub const ALL: [Self; 8] = [
+    pub const ALL: [Self; 9] = [
         Self::Postgres,
         Self::MariaDb,
         Self::Browser,
         Self::Utilities,
         Self::Python,
         Self::JavaScript,
+        Self::Sendxmpp,
         Self::WebClient,
         Self::Manual,
     ];
@@ -61,6 +64,7 @@ impl Prerequisite {
             Self::Utilities => "utilities",
             Self::Python => "python",
             Self::JavaScript => "javascript",
+            Self::Sendxmpp => "sendxmpp",
             Self::WebClient => "web-client",
             Self::Manual => "manual",
         }
@@ -120,6 +124,7 @@ impl fmt::Display for Prerequisite {
             Self::Utilities => "curl and OpenSSL",
             Self::Python => "Python client libraries",
             Self::JavaScript => "JavaScript client libraries",
+            Self::Sendxmpp => "sendxmpp",
             Self::WebClient => "Converse.js web client",
             Self::Manual => "HTML manual",
         })
