@@ -14,9 +14,12 @@ use protocol::{Element, Jid, ns};
 use serde_json::Value;
 use testkit::{
     client::{Client, Connect},
-    databases::{Kind, fresh},
+    databases::{self, Kind, fresh},
 };
-use tests::support::process::{Home, Server};
+use tests::support::{
+    ports,
+    process::{Home, Server},
+};
 
 const SCHEMAS: [u32; 4] = [21, 29, 34, 38];
 
@@ -306,6 +309,27 @@ async fn check_sql(kind: Kind, dump: fn(&[office::Table], u32) -> String, statem
     // Hearth's own connections stand in for those of a running Openfire.
     hearth_db.execute(&statements(&office::tables(34))).await.unwrap();
     assert_contains(&rejection(), &["other connections", "stop it and import again"]);
+}
+
+#[test]
+fn jdbc_url_with_several_hosts_uses_the_first_that_responds() -> anyhow::Result<()> {
+    let port = ports::reserve()?;
+    let database = databases::Server::start_mysql_on_port(port)?;
+    database.query(
+        "CREATE DATABASE openfire; USE openfire; \
+         CREATE USER reader IDENTIFIED BY 'secret'; GRANT SELECT ON openfire.* TO reader; \
+         CREATE TABLE ofVersion (name TEXT, version INT); INSERT INTO ofVersion VALUES ('openfire', 22); \
+         CREATE TABLE ofUser (username TEXT, plainPassword TEXT); INSERT INTO ofUser VALUES ('ann', 'x')",
+    )?;
+
+    let home = Home::new()?;
+    // Nothing listens on port 1.
+    for mode in ["", "loadbalance:"] {
+        let url = format!("jdbc:mysql:{mode}//127.0.0.1:1,127.0.0.1:{port}/openfire?user=reader&password=secret");
+        let report = import(&home, url, "office.example", &["--dry-run"])?;
+        assert_eq!(report["counts"]["accounts"]["found"], 1, "{report:#}");
+    }
+    Ok(())
 }
 
 #[tokio::test]

@@ -2,7 +2,7 @@
 
 use i18n::{Text, text};
 use percent_encoding::percent_decode_str;
-use url::Url;
+use url::{Position, Url};
 
 /// Converts a JDBC URL such as `jdbc:mysql://db/openfire?user=a` to a Hearth database URL and a separate password.
 ///
@@ -22,13 +22,15 @@ pub(crate) fn to_url(jdbc: &str, user: &str, password: &str) -> Result<(String, 
         "mysql" | "mariadb" => "mysql",
         _ => return Err(unsupported()),
     };
-    // PostgreSQL's driver accepts a database name without a hostname.
-    let rest = if rest.starts_with("//") {
-        rest.to_owned()
-    } else {
-        format!("//localhost/{rest}")
+    let malformed = || {
+        let address = redact(jdbc);
+        text!("cannot read the hosts in {address}: list them as HOST:PORT, separated by commas")
     };
-    let mut url = Url::parse(&format!("{scheme}:{}", rest.replace("&amp;", "&"))).map_err(|_| unsupported())?;
+    let rest = rest.replace("&amp;", "&");
+    let location = Location::parse(&rest).ok_or_else(malformed)?;
+    // `Url` supports only one host, so the list is inserted at the end.
+    let single_host = format!("{scheme}://{}localhost{}", location.credentials, location.path);
+    let mut url = Url::parse(&single_host).map_err(|_| malformed())?;
 
     let pairs = url
         .query()
@@ -63,8 +65,93 @@ pub(crate) fn to_url(jdbc: &str, user: &str, password: &str) -> Result<(String, 
             .finish(),
     };
     url.set_username(parameter("user").unwrap_or(user))
-        .map_err(|()| unsupported())?;
-    Ok((url.into(), parameter("password").unwrap_or(password).to_owned()))
+        .map_err(|()| malformed())?;
+    let hosts = location.hosts.join(",");
+    let url = [&url[..Position::BeforeHost], &hosts, &url[Position::BeforePath..]].concat();
+    Ok((url, parameter("password").unwrap_or(password).to_owned()))
+}
+
+/// The part of a JDBC URL that follows the driver's name.
+struct Location<'a> {
+    /// `user:password@`, or empty.
+    credentials: &'a str,
+    /// The servers in the order to try them, each as `host` or `host:port`.
+    hosts: Vec<String>,
+    /// The database name with its leading slash, and the parameters.
+    path: String,
+}
+
+impl<'a> Location<'a> {
+    fn parse(text: &'a str) -> Option<Self> {
+        // MySQL and MariaDB may name a failover mode first, as in `jdbc:mysql:loadbalance://`. Hearth always tries the
+        // hosts in order.
+        let is_mode = |mode: &str| {
+            mode.bytes()
+                .all(|byte| byte.is_ascii_alphabetic() || b"-:".contains(&byte))
+        };
+        let Some((_, rest)) = text.split_once("//").filter(|(mode, _)| is_mode(mode)) else {
+            // PostgreSQL's driver accepts a database name without a hostname.
+            return Some(Self {
+                credentials: "",
+                hosts: vec!["localhost".to_owned()],
+                path: format!("/{text}"),
+            });
+        };
+
+        let (authority, path) = rest.split_at(rest.find(['/', '?']).unwrap_or(rest.len()));
+        let (credentials, hosts) = authority.split_at(authority.rfind('@').map_or(0, |at| at + 1));
+        Some(Self {
+            credentials,
+            hosts: split_hosts(hosts).map(parse_host).collect::<Option<_>>()?,
+            path: path.to_owned(),
+        })
+    }
+}
+
+/// Splits a host list at the commas that are outside parentheses.
+fn split_hosts(list: &str) -> impl Iterator<Item = &str> {
+    let mut is_in_parentheses = false;
+    list.split(move |character| {
+        match character {
+            '(' => is_in_parentheses = true,
+            ')' => is_in_parentheses = false,
+            _ => {}
+        }
+        character == ',' && !is_in_parentheses
+    })
+}
+
+/// Converts `db:3306`, `address=(host=db)(port=3306)` or `(host=db,port=3306)` to the first of these forms.
+fn parse_host(entry: &str) -> Option<String> {
+    let entry = entry.trim();
+    let entry = entry.strip_prefix("address=").unwrap_or(entry);
+    let address = if entry.starts_with('(') {
+        parse_host_properties(entry)?
+    } else if entry.is_empty() || entry.starts_with(':') {
+        format!("localhost{entry}")
+    } else {
+        entry.to_owned()
+    };
+    Url::parse(&format!("database://{address}")).is_ok().then_some(address)
+}
+
+fn parse_host_properties(entry: &str) -> Option<String> {
+    let mut host = "localhost";
+    let mut port = String::new();
+    for pair in entry.split(['(', ')', ',']).filter(|pair| !pair.trim().is_empty()) {
+        let (name, value) = pair.split_once('=')?;
+        match name.trim().to_lowercase().as_str() {
+            "host" => host = value.trim().trim_matches(['[', ']']),
+            "port" => port = format!(":{}", value.trim()),
+            "type" | "protocol" => {}
+            // Ignoring a per-host setting such as `sslMode` could turn TLS off.
+            _ => return None,
+        }
+    }
+    if host.contains(':') {
+        return Some(format!("[{host}]{port}"));
+    }
+    Some(format!("{host}{port}"))
 }
 
 /// Derives the PostgreSQL `sslmode` from the JDBC parameters. As in the JDBC driver, TLS is optional by default.
@@ -105,11 +192,13 @@ pub(crate) fn redact(url: &str) -> String {
         Some((scheme, rest)) => {
             // Cut off any password parameter first, because it may contain an `@`.
             let rest = rest.split("password=").next().unwrap_or_default();
-            let has_user = !scheme.starts_with("jdbc:");
-            let location = match rest.rsplit_once('@') {
-                Some((_, location)) if has_user => location,
-                _ => rest,
+            // In a JDBC URL, the `user` parameter may contain one too.
+            let rest = if scheme.starts_with("jdbc:") {
+                rest.split(['?', ';']).next().unwrap_or_default()
+            } else {
+                rest
             };
+            let location = rest.rsplit_once('@').map_or(rest, |(_, location)| location);
             format!("{scheme}://{}", location.split(['?', ';']).next().unwrap_or_default())
         }
         None if url.starts_with("jdbc:") => url.split(':').take(2).collect::<Vec<_>>().join(":"),
@@ -150,6 +239,61 @@ mod tests {
         }
         assert_eq!(redact("mysql://of:p@ss@db/x?a=b"), "mysql://db/x");
         assert_eq!(redact("postgres://db/x?password=p@ss"), "postgres://db/x");
+    }
+
+    #[test]
+    fn every_host_of_a_failover_url_is_kept() {
+        let modes = ["", "loadbalance:", "replication:", "sequential:", "load-balance-read:"];
+        for (list, expected) in [
+            ("one:3306,two:3307", Some("one:3306,two:3307")),
+            ("one, two", Some("one,two")),
+            ("[::1]:3306,[::2]", Some("[::1]:3306,[::2]")),
+            (":3307", Some("localhost:3307")),
+            (
+                "address=(host=one)(port=1)(type=primary),address=(host=::2)",
+                Some("one:1,[::2]"),
+            ),
+            ("(host=one,port=1),(port=2,host=two)", Some("one:1,two:2")),
+            ("(host=one,sslMode=REQUIRED),two", None),
+            ("one:port,two", None),
+        ] {
+            for (driver, mode) in ["mysql", "mariadb"]
+                .into_iter()
+                .flat_map(|driver| modes.map(|mode| (driver, mode)))
+            {
+                let jdbc = format!("jdbc:{driver}:{mode}//{list}/db?useSSL=true");
+                let url = to_url(&jdbc, "of", "").ok().map(|(url, _)| url);
+                let expected = expected.map(|hosts| format!("mysql://of@{hosts}/db?ssl-mode=required"));
+                assert_eq!(url, expected, "{jdbc}");
+                assert!(
+                    url.is_none_or(|url| storage::ForeignDatabase::new(&url, "").is_ok()),
+                    "{jdbc}"
+                );
+            }
+        }
+
+        let converted = to_url(
+            "jdbc:postgresql://one:5432,two:5433/of?targetServerType=primary",
+            "of",
+            "",
+        );
+        let url = converted.ok().map(|(url, _)| url);
+        assert_eq!(
+            url.as_deref(),
+            Some("postgres://of@one:5432,two:5433/of?sslmode=prefer")
+        );
+    }
+
+    #[test]
+    fn redaction_hides_credentials_in_every_position() {
+        for url in [
+            "jdbc:mysql://of:secret@one,two/db",
+            "jdbc:mysql:replication://(host=one,password=secret),two/db",
+            "jdbc:mysql://one,two/db?user=of@example.org&password=secret",
+        ] {
+            let redacted = redact(url);
+            assert!(redacted.contains("one") && !redacted.contains("secret"), "{redacted}");
+        }
     }
 
     #[test]
