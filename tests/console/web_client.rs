@@ -516,5 +516,7 @@ fn upload_slot_uses_page_origin_unless_cross_site_or_public_url_is_set() -> Resu
     let with_tls = https(fixture.server.addresses().http_tls.context("no HTTPS listener")?);
     check(&fixture, "https://evil.example", &with_tls)?;
     let fixture = Fixture::start_with("HEARTH_PROPERTIES__HTTP__PUBLIC_URL", PUBLIC)?;
-    check(&fixture, &own_origin(&fixture)?, PUBLIC)
+    check(&fixture, &own_origin(&fixture)?, PUBLIC)?;
+    let fixture = Fixture::start_with("HEARTH_PROPERTIES__HTTP__PUBLIC_URL", "https://例子.中国:7443")?;
+    check(&fixture, &own_origin(&fixture)?, "https://xn--fsqu00a.xn--fiqs8s:7443")
 }

@@ -57,7 +57,7 @@ async fn only_allowed_origins_may_connect() {
     const LISTED: &str = "https://chat.test";
     let server = Server::start().await;
     let listed = HttpSettings {
-        origins: vec![LISTED.to_owned()],
+        origins: vec![LISTED.parse().unwrap()],
         ..HttpSettings::default()
     };
     let (open, _) = listen(&server, HttpSettings::default());

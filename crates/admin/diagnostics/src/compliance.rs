@@ -192,8 +192,9 @@ fn check_direct_tls(listeners: &Listeners, domain: &str, has_record: bool) -> Op
 /// `Origin` header.
 fn check_host_meta(listeners: &Listeners, settings: &Settings, domain: &str) -> Option<Text> {
     let public_url = settings.http.public_url.trim_end_matches(":443");
+    let ascii_domain = idna::domain_to_ascii(domain).unwrap_or_else(|_| domain.to_owned());
     let is_served = match public_url.strip_prefix("https://") {
-        Some(name) if name.eq_ignore_ascii_case(domain) => true,
+        Some(name) if name.eq_ignore_ascii_case(&ascii_domain) => true,
         _ => public_ports(&listeners.http_tls).any(|port| port == 443),
     };
     if !is_served {
@@ -266,7 +267,7 @@ mod tests {
                 "http.tls_listen",
             ),
             (
-                |_, settings| settings.http.origins.push(String::new()),
+                |_, settings| settings.http.origins.push(http_server::WebOrigin::default()),
                 &["0156"],
                 "http.origins",
             ),

@@ -4,6 +4,7 @@
 //! - `bosh`: BOSH session state
 //! - `file_pages`: uploads and downloads
 //! - `health`: `/healthz` and `/readyz`
+//! - `settings`, `web_origin`: properties, and the origins that they contain
 //! - `serve`, `connection_slots`: the general-purpose listener and its connection limits
 //! - `security_headers`, `forwarded`, `coalesced_body`: security headers, proxy support and body coalescing for all
 //!   listeners
@@ -22,6 +23,7 @@ mod serve;
 mod settings;
 #[cfg(test)]
 mod tests;
+mod web_origin;
 
 // Public async functions return boxed futures, so that they are not recompiled in every calling crate.
 use async_recursion::async_recursion as boxed;
@@ -35,6 +37,7 @@ pub use file_pages::file_routes;
 pub use health::Readiness;
 pub use serve::{HttpLimits, HttpListener, serve};
 pub use settings::HttpSettings;
+pub use web_origin::{InvalidOrigin, WebOrigin};
 
 use std::sync::Arc;
 

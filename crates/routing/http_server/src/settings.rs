@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use base::settings::{Check, Properties, StaticText};
 use transport::Network;
 
-use crate::BoshSettings;
+use crate::{BoshSettings, WebOrigin};
 
 /// Settings shared by all HTTP listeners.
 #[derive(Debug, Clone, PartialEq, Eq, Properties)]
@@ -23,7 +23,7 @@ pub struct HttpSettings {
     /// request URL.
     #[property("http.public_url", "Public URL", text = PUBLIC_URL)]
     #[effects(PersistentAccess, FullControl)]
-    pub public_url: String,
+    pub public_url: WebOrigin,
     /// Advertised in host-meta.json (XEP-0487), so that clients that support it can skip the DNS SRV lookup. If empty,
     /// clients use DNS.
     #[property("http.public_addresses", "Public IP addresses", list = ADDRESSES)]
@@ -39,12 +39,12 @@ pub struct HttpSettings {
     /// clients authenticate with a password or token, never with a cookie. The built-in web client can always connect.
     #[property("http.origins", "Allowed origins (CORS)", list = ORIGINS)]
     #[effects(none)]
-    pub origins: Vec<String>,
+    pub origins: Vec<WebOrigin>,
 }
 
 const ORIGINS: Check = Check {
     allowed: StaticText("web origins, such as \"https://chat.example.org\""),
-    is_allowed: is_origin,
+    is_allowed: |text| !text.is_empty() && text.parse::<WebOrigin>().is_ok(),
 };
 const PROVIDER_DETAILS: Check = Check {
     allowed: StaticText("a JSON object of up to 8000 bytes in the provider file format, or an empty string"),
@@ -54,16 +54,9 @@ const PUBLIC_URL: Check = Check {
     allowed: StaticText(
         "a URL without a path, such as \"https://chat.example.org\" or \"https://chat.example.org:7443\"",
     ),
-    is_allowed: |text| text.is_empty() || is_origin(text),
+    is_allowed: |text| text.parse::<WebOrigin>().is_ok(),
 };
 const ADDRESSES: Check = Check {
     allowed: StaticText("IP addresses"),
     is_allowed: |text| text.parse::<IpAddr>().is_ok(),
 };
-
-/// Returns whether `text` consists of a scheme, a hostname and an optional port (RFC 6454 §6.2).
-fn is_origin(text: &str) -> bool {
-    let authority = text.strip_prefix("https://").or_else(|| text.strip_prefix("http://"));
-    let is_authority_byte = |byte: u8| byte.is_ascii_alphanumeric() || b".-:[]".contains(&byte);
-    authority.is_some_and(|authority| (1..=253).contains(&authority.len()) && authority.bytes().all(is_authority_byte))
-}

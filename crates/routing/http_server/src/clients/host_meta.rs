@@ -166,7 +166,7 @@ mod tests {
     /// Returns the WebSocket URL advertised for a request with this `Host` header.
     fn websocket(host: &'static str, public_url: &str) -> Option<String> {
         let settings = HttpSettings {
-            public_url: public_url.to_owned(),
+            public_url: public_url.parse().ok()?,
             ..HttpSettings::default()
         };
         let mut headers = HeaderMap::new();
@@ -197,6 +197,11 @@ mod tests {
                 "example.org",
                 "https://chat.example.org:444",
                 Some("wss://chat.example.org:444/ws"),
+            ),
+            (
+                "example.org",
+                "https://müller.example",
+                Some("wss://xn--mller-kva.example/ws"),
             ),
             ("example.org", "http://localhost:8080", Some("ws://localhost:8080/ws")),
         ] {

@@ -15,6 +15,7 @@ use axum::{
 };
 
 use super::host_meta;
+use crate::WebOrigin;
 
 /// Number of seconds for which browsers may cache a preflight response.
 const MAX_AGE: &str = "86400";
@@ -26,7 +27,7 @@ const MAX_AUTHORITY_BYTES: usize = 253 + ":65535".len();
 ///
 /// An empty list allows every origin, as other XMPP servers do. This is safe because the requests carry no ambient
 /// credentials, so a web page can do no more than any other client.
-pub(super) fn is_allowed(headers: &HeaderMap, allowed: &[String]) -> bool {
+pub(super) fn is_allowed(headers: &HeaderMap, allowed: &[WebOrigin]) -> bool {
     let Some(origin) = headers.get(ORIGIN) else { return true };
     allowed.is_empty()
         || allowed
@@ -89,7 +90,7 @@ pub(super) fn forbidden() -> Response {
 }
 
 /// Returns the CORS headers that let an allowed origin read the response. Credentials are never allowed.
-pub(super) fn response_headers(request: &HeaderMap, allowed: &[String], methods: &'static str) -> HeaderMap {
+pub(super) fn response_headers(request: &HeaderMap, allowed: &[WebOrigin], methods: &'static str) -> HeaderMap {
     let mut headers = HeaderMap::new();
     let origin = match request.get(ORIGIN) {
         _ if allowed.is_empty() => HeaderValue::from_static("*"),
@@ -113,8 +114,8 @@ mod tests {
     #[test]
     fn only_allowed_origins_can_connect_and_read_responses() {
         const LISTED: &str = "https://chat.example.org";
-        const ALL: &[String] = &[];
-        let listed: &[String] = &[LISTED.to_owned()];
+        const ALL: &[WebOrigin] = &[];
+        let listed: &[WebOrigin] = &[LISTED.parse().expect("a valid origin")];
         for (origin, allowed, is_expected, header) in [
             (None, ALL, true, Some("*")),
             (Some("https://evil.example"), ALL, true, Some("*")),
