@@ -80,6 +80,7 @@ mod foreign_scripts;
 mod groups;
 mod health_warnings;
 mod hosts;
+mod import;
 mod invitations;
 mod invite_page;
 mod jobs;

@@ -23,15 +23,20 @@ INSERT INTO OFVERSION VALUES('openfire',22)
 INSERT INTO OFPROPERTY VALUES('xmpp.domain','localhost')
 ";
 
-fn import_rows(home: &Home, rows: &[String], flags: &[&str]) -> anyhow::Result<Value> {
+pub(super) fn import_rows(home: &Home, rows: &[String], flags: &[&str]) -> anyhow::Result<Value> {
+    import(home, write_rows(rows)?.path(), "localhost", flags)
+}
+
+/// Creates an Openfire directory whose embedded database contains `rows`.
+pub(super) fn write_rows(rows: &[String]) -> anyhow::Result<tempfile::TempDir> {
     let directory = tempfile::tempdir()?;
     let database = directory.path().join("embedded-db");
     fs::create_dir(&database)?;
     fs::write(database.join("openfire.script"), format!("{TABLES}{}", rows.concat()))?;
-    import(home, directory.path(), "localhost", flags)
+    Ok(directory)
 }
 
-fn property(name: &str, value: &str) -> String {
+pub(super) fn property(name: &str, value: &str) -> String {
     format!("INSERT INTO OFPROPERTY VALUES('{name}','{value}')\n")
 }
 
@@ -43,7 +48,7 @@ fn user_with_keys(name: &str, keys: &str) -> String {
     format!("INSERT INTO OFUSER VALUES('{name}',NULL,{keys},4096)\n")
 }
 
-fn run(home: &Home, line: &str) -> anyhow::Result<String> {
+pub(super) fn run(home: &Home, line: &str) -> anyhow::Result<String> {
     home.hearth(&line.split(' ').collect::<Vec<_>>(), "a password set in Hearth\n")
 }
 

@@ -3,6 +3,7 @@
 
 mod access;
 mod auth_backends;
+mod differences;
 mod errors;
 mod files;
 mod office;

@@ -9,7 +9,7 @@ use std::{
 use clap::Args;
 use i18n::Text;
 use import::{
-    openfire::{Count, Openfire, Options, Progress, Report},
+    openfire::{Count, Difference, Openfire, Options, Progress, Report},
     records::{Batch, BatchOutcome},
     server::ImportRecords,
 };
@@ -179,6 +179,12 @@ fn format_report(report: &Report) -> String {
             .collect(),
     );
     section(
+        "Behavior that differs from Openfire, with Hearth's default settings. The commands restore Openfire's behavior;\n\
+         many weaken security, so run only those that your apps need. After the migration, `hearth connection failures`\n\
+         shows which clients cannot connect.",
+        report.differences.iter().map(format_difference).collect(),
+    );
+    section(
         "Note:",
         report
             .server_warnings
@@ -187,4 +193,9 @@ fn format_report(report: &Report) -> String {
             .collect(),
     );
     text
+}
+
+fn format_difference(difference: &Difference) -> String {
+    let commands = difference.commands.iter().map(|command| format!("\n    {command}"));
+    format!("- {}{}", difference.description, commands.collect::<String>())
 }

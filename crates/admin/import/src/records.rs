@@ -25,6 +25,8 @@ pub struct Batch {
     /// Description of the old server. It is set only in an import's first batch, which also makes Hearth create the
     /// host and fill in [`BatchOutcome::previously_imported`].
     pub source_description: Option<String>,
+    /// Whether to enable Openfire compatibility for the host.
+    pub enable_compat: bool,
     /// Records to store, in order.
     pub records: Vec<Record>,
     /// Archived messages.

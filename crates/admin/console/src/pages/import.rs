@@ -60,6 +60,7 @@ async fn start(request: PageRequest) -> PageResult {
         without_key: form.is_set("without_key"),
         stored_passwords: form.is_set("stored_passwords"),
         no_compliance: form.is_set("no_compliance"),
+        compat: form.is_set("compat"),
     };
 
     let started = match form.raw("act") {

@@ -14,8 +14,10 @@
 //! - `rest`: XML bodies of the Openfire REST API
 //! - `transfer`: sending batches to the target
 //! - `report`, `plugins`: counts and warnings for the operator
+//! - `differences`: defaults and protocols that behave differently in Hearth
 
 mod convert;
+mod differences;
 mod dump;
 mod jdbc;
 mod jid_mapper;
@@ -41,6 +43,7 @@ use security::SecurityConfig;
 use tables::Tables;
 
 pub use convert::PropertyMapping;
+pub use differences::Difference;
 pub use report::{Count, Report, WarningGroup};
 pub use rest::{ReplaceVcard, parse_xml};
 
@@ -78,6 +81,9 @@ pub struct Options {
     /// Do not enable the compliance archive, even if the Monitoring plugin recorded all messages.
     #[arg(long)]
     pub no_compliance: bool,
+    /// Add the host to compat.openfire_hosts, so that it tolerates the protocol violations that Openfire accepts.
+    #[arg(long)]
+    pub compat: bool,
 }
 
 /// Destination for converted records.

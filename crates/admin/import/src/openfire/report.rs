@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use i18n::Text;
 use serde::Serialize;
 
+use crate::openfire::Difference;
 use crate::records::{BatchOutcome, Category, Disposition, ItemWarning};
 
 /// Maximum number of distinct locations that a `WarningGroup` lists.
@@ -33,6 +34,8 @@ pub struct Report {
     pub server_warnings: Vec<Text>,
     /// A migration note for each installed plugin.
     pub plugins: BTreeMap<String, Text>,
+    /// Defaults and protocols that behave differently in Hearth.
+    pub differences: Vec<Difference>,
 }
 
 /// Totals for one category, where `found` equals `new + unchanged + skipped`.

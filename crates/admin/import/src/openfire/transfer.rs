@@ -16,7 +16,7 @@ use i18n::{Text, text};
 use tokio::sync::mpsc;
 
 use crate::{
-    openfire::{Openfire, Report, Target, convert, plugins, run_blocking},
+    openfire::{Openfire, Report, Target, convert, differences, plugins, run_blocking},
     records::{ArchivedMessage, Batch, BatchOutcome, Category, ItemWarning, Record, RecordKind, RecordPart},
 };
 
@@ -82,6 +82,7 @@ impl Openfire {
         let previously_imported = transfer
             .store(Batch {
                 source_description,
+                enable_compat: self.0.options.compat,
                 ..Batch::default()
             })
             .await?
@@ -127,7 +128,7 @@ impl Openfire {
                 sign = evidence
             )
         });
-        Ok(Report {
+        let mut report = Report {
             is_dry_run,
             host: self.host().to_owned(),
             schema_version: self.0.schema_version,
@@ -136,7 +137,9 @@ impl Openfire {
                 .map(|name| (name.clone(), plugins::migration_note(&name)))
                 .collect(),
             ..Report::default()
-        })
+        };
+        report.differences = differences::list(&self.0, &report)?;
+        Ok(report)
     }
 }
 

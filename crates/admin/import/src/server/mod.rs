@@ -95,6 +95,9 @@ impl Operation for ImportRecords {
         if batch.is_first() {
             writer.report_previously_imported().await?;
         }
+        if batch.enable_compat {
+            Box::pin(writer.enable_compat()).await?;
+        }
         for records in batch.records.chunk_by(|a, b| a.kind == b.kind) {
             Box::pin(writer.store_records(records)).await?;
         }

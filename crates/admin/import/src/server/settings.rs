@@ -30,7 +30,20 @@ const ACCESS_RESTRICTIONS: [&str; 7] = [
     "s2s.enabled",
 ];
 
+/// The property that lists the hosts with Openfire compatibility.
+const COMPAT_HOSTS: &str = "compat.openfire_hosts";
+
 impl BatchWriter<'_> {
+    /// Enables Openfire compatibility for the host. A host that is already listed keeps its position, because the first
+    /// one also serves clients that name an unknown domain.
+    pub(super) async fn enable_compat(&self) -> Result<(), OpsError> {
+        let domain = &self.host.domain;
+        if self.cx.properties.effective_list(COMPAT_HOSTS).await?.contains(domain) {
+            return Ok(());
+        }
+        self.set_property(COMPAT_HOSTS, domain, Some(domain), false).await
+    }
+
     /// Stores the access restrictions. Must run before the data they protect is stored.
     ///
     /// # Errors
