@@ -169,6 +169,7 @@ impl Profanity {
             TlsMode::StartTls => "force",
             // Profanity's name for direct TLS.
             TlsMode::DirectTls => "legacy",
+            TlsMode::Plaintext => "disable",
         };
         let address = server.address();
         let target = format!("server {} port {} tls {tls}", address.ip(), address.port());

@@ -26,12 +26,15 @@ pub(crate) enum TlsMode {
     StartTls,
     /// Direct TLS (XEP-0368), on its own port.
     DirectTls,
+    /// No TLS, on the default client port. The server lists the client's network in `c2s.plaintext_networks`.
+    Plaintext,
 }
 
 /// A running server with accounts for Juliet and Romeo.
 pub(crate) struct TestServer {
     server: Server,
     pub(crate) tls_mode: TlsMode,
+    is_openfire_compatible: bool,
 }
 
 impl TestServer {
@@ -52,7 +55,7 @@ impl TestServer {
     pub(crate) fn start_cluster(tls_mode: TlsMode, database: &str) -> Result<[Self; 2]> {
         let first = Self::start_first(Home::in_cluster(1, database)?, tls_mode)?;
         let server = Home::in_cluster(2, database)?.start()?;
-        let servers = [first, Self { server, tls_mode }];
+        let servers = [first, Self::new(server, tls_mode)];
         for member in &servers {
             // Blocks until the node has joined.
             member.server.home().hearth(&["cluster", "enable"], "")?;
@@ -65,14 +68,38 @@ impl TestServer {
         let server = home.start()?;
         server.home().add_account("juliet", JULIET_PASSWORD)?;
         server.home().add_account("romeo", ROMEO_PASSWORD)?;
-        Ok(Self { server, tls_mode })
+        if tls_mode == TlsMode::Plaintext {
+            let allow_loopback = ["property", "set", "c2s.plaintext_networks", "127.0.0.0/8"];
+            server.home().hearth(&allow_loopback, "")?;
+        }
+        Ok(Self::new(server, tls_mode))
+    }
+
+    fn new(server: Server, tls_mode: TlsMode) -> Self {
+        Self {
+            server,
+            tls_mode,
+            is_openfire_compatible: false,
+        }
+    }
+
+    /// Enables Openfire compatibility for the host. Scripts then see the environment variable `OPENFIRE_COMPAT`.
+    pub(crate) fn with_openfire_compatibility(mut self) -> Result<Self> {
+        self.hearth(&["property", "set", "compat.openfire_hosts", DOMAIN])?;
+        self.is_openfire_compatible = true;
+        Ok(self)
     }
 
     pub(crate) fn address(&self) -> SocketAddr {
         match self.tls_mode {
-            TlsMode::StartTls => self.server.addresses().c2s,
-            TlsMode::DirectTls => self.server.addresses().c2s_tls,
+            TlsMode::StartTls | TlsMode::Plaintext => self.server.addresses().c2s,
+            TlsMode::DirectTls => self.direct_tls_address(),
         }
+    }
+
+    /// Returns the socket address for direct TLS, regardless of the mode under test.
+    pub(crate) fn direct_tls_address(&self) -> SocketAddr {
+        self.server.addresses().c2s_tls
     }
 
     /// Returns the socket address of the component listener.
@@ -80,10 +107,13 @@ impl TestServer {
         self.server.addresses().components
     }
 
-    /// Returns the port that serves WebSocket and BOSH over TLS.
-    pub(crate) fn https_port(&self) -> Result<u16> {
-        let address = self.server.addresses().http_tls;
-        Ok(address.context("server is not listening for HTTPS")?.port())
+    /// Returns the port that serves WebSocket and BOSH, with TLS unless the mode is [`TlsMode::Plaintext`].
+    pub(crate) fn http_port(&self) -> Result<u16> {
+        let address = match self.tls_mode {
+            TlsMode::StartTls | TlsMode::DirectTls => self.server.addresses().http_tls,
+            TlsMode::Plaintext => self.server.addresses().http,
+        };
+        Ok(address.context("server is not listening for HTTP")?.port())
     }
 
     pub(crate) fn certificate(&self) -> Result<PathBuf> {
@@ -124,6 +154,7 @@ impl TestServer {
         let security = match self.tls_mode {
             TlsMode::StartTls => "starttls",
             TlsMode::DirectTls => "direct",
+            TlsMode::Plaintext => "none",
         };
         let address = self.address();
         Ok(command
@@ -135,6 +166,7 @@ impl TestServer {
                 "XMPP_CERTIFICATE",
                 self.certificate().context("clients need the server's certificate")?,
             )
+            .envs(self.is_openfire_compatible.then_some(("OPENFIRE_COMPAT", "1")))
             .env("JULIET_PASSWORD", JULIET_PASSWORD)
             .env("ROMEO_PASSWORD", ROMEO_PASSWORD))
     }
