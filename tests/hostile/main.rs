@@ -12,6 +12,7 @@ mod files;
 mod fixture;
 mod floods;
 mod large_data;
+mod local_bursts;
 mod memory;
 mod one_account;
 mod peak_memory;

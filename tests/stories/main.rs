@@ -11,6 +11,7 @@ mod device_logout;
 mod fence;
 mod flow_control;
 mod hibernation;
+mod in_band_transfers;
 mod invitations;
 mod login;
 mod node_loss;

@@ -7,7 +7,8 @@
 //!
 //! A stanza is processed as follows, by the modules named in parentheses:
 //!
-//! 1. The service receives it from a client and finds the room's relay (`service`, `relay_registry`).
+//! 1. The service receives it, delays it if a local sender is too fast, and finds the room's relay (`service`,
+//!    `throttle`, `relay_registry`).
 //! 2. The relay assigns it a sequence number, sends it to the owner node, and buffers it until acked (`relay`).
 //! 3. The room task parses it and fetches any external data it needs (`room`, `request`, `lookups`, `creation`).
 //! 4. A pure function validates it and applies it to the room state (`room_request`, `handlers`, `permissions`,
@@ -68,6 +69,7 @@ mod settings;
 mod shared_map;
 mod slow_readers;
 mod state;
+mod throttle;
 mod trust_level;
 mod unanswered_joins;
 mod unloaded;

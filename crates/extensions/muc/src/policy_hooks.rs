@@ -63,6 +63,11 @@ pub(crate) fn resolve(room: &RoomState, sender: &Jid, nick: &str) -> Result<Repl
     ))
 }
 
+/// Returns whether `request` is a nickname lookup that fails. No stanza follows it, so it escapes the sender's throttling.
+pub(crate) fn is_failed_lookup(room: &RoomState, request: &Request) -> bool {
+    matches!(request, Request::Iq(IqRequest::Resolve { sender, nick }) if resolve(room, sender, nick).is_err())
+}
+
 /// Returns the JID whose limits a request counts against. A nickname lookup is charged to the original sender.
 pub(crate) fn charged_jid<'a>(request: &'a Request, sender: &'a Jid) -> &'a Jid {
     match request {

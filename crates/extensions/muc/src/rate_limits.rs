@@ -4,11 +4,12 @@
 //! so a user who may not speak cannot exhaust them. Members, other local users and *strangers* (remote users and guests
 //! who are not members) each have separate shared buckets, and moderators are exempt from shared limits.
 //!
-//! A sender who exhausts a bucket of their own is *blamed*: the violation is recorded as a sign of abuse.
+//! Local accounts and components are delayed on their own node instead of being rejected (see `throttle`). Any other
+//! sender who exhausts a bucket of their own is *blamed*: the violation is recorded as a sign of abuse.
 
 use std::{
     hash::{BuildHasher, Hash, RandomState},
-    time::Instant,
+    time::{Duration, Instant},
 };
 
 use base::limits::{Bound, KeyedRate, Limit, Rate, RateLimit, Unit};
@@ -65,8 +66,8 @@ pub(crate) const USER_STANZAS: Limit = Limit {
     subject: "Stanzas per user per second, counted separately for broadcasts, individual occupants and the room itself",
     unit: Unit::Count,
     bounds: &[("user in a room", Bound::Property("muc.user_rate_per_second"))],
-    when_exceeded: "The stanza is rejected. Trusted senders and local moderators are exempt when sending to individual \
-         occupants.",
+    when_exceeded: "Local accounts and components are throttled. Stanzas from remote users and guests are rejected. Trusted \
+         senders and local moderators are exempt when sending to individual occupants.",
 };
 pub(crate) const USER_BYTES: Limit = Limit {
     name: "muc_user_bytes",
@@ -98,7 +99,8 @@ pub(crate) const FORWARDED_STANZAS: Limit = Limit {
             Bound::FractionOf(ROOM_RATE_PROPERTY, DOMAIN_DIVISOR as usize),
         ),
     ],
-    when_exceeded: "The stanza is rejected. Owners, administrators and moderators are exempt.",
+    when_exceeded: "Local accounts and components are throttled. Stanzas from remote users and guests are rejected. Owners, \
+         administrators and moderators are exempt.",
 };
 pub(crate) const FORWARDED_BYTES: Limit = Limit {
     name: "muc_passed_bytes",
@@ -140,7 +142,8 @@ pub(crate) const INVITATIONS: Limit = Limit {
             Bound::Rate(CROSS_DOMAIN_INVITATIONS),
         ),
     ],
-    when_exceeded: "The message containing the invitations is rejected.",
+    when_exceeded: "A local account that invites local users is throttled. Otherwise, the message containing the \
+         invitations is rejected. Trusted senders are exempt.",
 };
 pub(crate) const REQUESTS: Limit = Limit {
     name: "muc_requests",
@@ -186,6 +189,8 @@ pub(crate) struct Traffic<'a> {
     pub(crate) trust_level: TrustLevel,
     pub(crate) class: TrafficClass,
     pub(crate) is_iq: bool,
+    /// Whether the sender is delayed by its own node rather than rejected by the room.
+    pub(crate) is_throttled: bool,
     pub(crate) bytes: usize,
 }
 
@@ -281,8 +286,11 @@ impl RateLimiters {
                 rate(settings.user_rate, burst_secs),
                 1,
             );
-            let bytes = rate(settings.user_bytes, USER_BURST_SECS);
-            costs.add(&self.user_bytes, user, bytes, traffic.bytes);
+            // Requests to the room itself are not forwarded, and a local sender's stream has its own data rate limit.
+            if !(traffic.is_throttled && class == TrafficClass::Room) {
+                let bytes = rate(settings.user_bytes, USER_BURST_SECS);
+                costs.add(&self.user_bytes, user, bytes, traffic.bytes);
+            }
         }
         if traffic.trust_level == TrustLevel::Stranger && class != TrafficClass::Leave {
             let domain = (room, class, traffic.origin());
@@ -310,7 +318,7 @@ impl RateLimiters {
         };
         match (traffic.trust_level, traffic.class) {
             (TrustLevel::Moderator, _) | (_, TrafficClass::Response | TrafficClass::Room | TrafficClass::Leave) => {}
-            _ if traffic.is_exempt() => {}
+            _ if traffic.is_throttled || traffic.is_exempt() => {}
             (TrustLevel::Member | TrustLevel::LocalUser, _) => add_shared(None, 1, ROOM_BURST_SECS),
             (TrustLevel::Stranger, _) => {
                 add_shared(Some(traffic.origin()), DOMAIN_DIVISOR, STRANGER_BURST_SECS);
@@ -330,6 +338,48 @@ impl RateLimiters {
             Request::Message(MessageRequest::Decline(_) | MessageRequest::SubmitForm(_))
             | Request::Iq(IqRequest::Register(_)) => costs.add(&self.requests, traffic.origin(), REQUEST_RATE, 1),
             _ => {}
+        }
+        costs
+    }
+
+    /// Returns a throttled sender's share of the room's limits.
+    ///
+    /// The sender's node cannot tell whether the room will accept the stanza. So that nobody can delay the occupants who
+    /// may speak, voiceless senders have separate buckets, as does each component with its many addresses.
+    pub(crate) fn throttled_shared_costs(&self, traffic: &Traffic<'_>, is_voiceless: bool) -> Costs<'_> {
+        let mut costs = Costs::default();
+        if traffic.trust_level == TrustLevel::Moderator || traffic.class == TrafficClass::Room || traffic.is_exempt() {
+            return costs;
+        }
+
+        let domain = traffic.sender.domain();
+        let component = (!traffic.cx.hosts().contains(domain)).then_some(domain);
+        let key = (
+            traffic.room,
+            traffic.class,
+            traffic.trust_level,
+            component,
+            is_voiceless,
+        );
+        let stanzas = rate(traffic.settings.room_rate, ROOM_BURST_SECS);
+        let bytes = rate(traffic.settings.room_bytes, ROOM_BURST_SECS);
+        costs.push(&self.forwarded_stanzas, key, stanzas, 1, false);
+        costs.push(&self.forwarded_bytes, key, bytes, traffic.bytes, false);
+        costs
+    }
+
+    /// Returns the cost of a throttled sender's invitations to local users.
+    pub(crate) fn local_invitation_costs(&self, traffic: &Traffic<'_>, invitees: &[Jid]) -> Costs<'_> {
+        let mut costs = Costs::default();
+        if !traffic.is_trusted() {
+            let hosts = traffic.cx.hosts();
+            let local = invitees.iter().filter(|invitee| hosts.contains(invitee.domain()));
+            costs.add(
+                &self.invitations,
+                (traffic.origin(), true),
+                SAME_SERVER_INVITATIONS,
+                local.count(),
+            );
         }
         costs
     }
@@ -354,7 +404,9 @@ impl RateLimiters {
             CROSS_DOMAIN_INVITATIONS
         };
         // The boolean in the key separates the same-server bucket from the cross-server one.
-        costs.add(&self.invitations, (origin, true), SAME_SERVER_INVITATIONS, same_server);
+        if !traffic.is_throttled {
+            costs.add(&self.invitations, (origin, true), SAME_SERVER_INVITATIONS, same_server);
+        }
         costs.add(
             &self.invitations,
             (origin, false),
@@ -423,6 +475,8 @@ impl Traffic<'_> {
     fn burst_secs(&self) -> u32 {
         let is_bulk = match (self.trust_level, self.class) {
             (TrustLevel::Stranger, _) => false,
+            // The sender's node does not know the affiliation of an owner who has not joined.
+            (_, TrafficClass::Room) if self.is_throttled => true,
             (TrustLevel::Moderator, TrafficClass::Directed | TrafficClass::Room) => true,
             (_, TrafficClass::Directed) => self.is_iq,
             (TrustLevel::LocalUser, _) => false,
@@ -490,10 +544,25 @@ impl<'a> Costs<'a> {
         if cost.blames_sender {
             cx.record_limit_hit(sender, cost.table.limit);
         }
-        Err(StanzaError::with_text(
-            Condition::ResourceConstraint,
-            "too many messages, invitations or changes in a short time; try again later",
-        ))
+        Err(rate_limit_error())
+    }
+
+    /// Returns the time until every bucket has enough tokens, without consuming any.
+    pub(crate) fn delay(&self) -> Duration {
+        let now = now();
+        let delays = self.0.iter().filter_map(|cost| {
+            let mut bucket = cost.table.buckets.bucket(&cost.key, cost.rate);
+            bucket.try_spend(now, cost.amount).err()
+        });
+        delays.max().unwrap_or_default()
+    }
+
+    /// Consumes the tokens, overdrawing the buckets if necessary, and returns how long the stanza must wait for them.
+    /// Senders who share a bucket therefore take turns.
+    pub(crate) fn reserve(&self) -> Duration {
+        let now = now();
+        let spend = |cost: &Cost<'_>| cost.table.buckets.spend(&cost.key, cost.rate, now, cost.amount);
+        self.0.iter().map(spend).max().unwrap_or_default()
     }
 
     /// Consumes the tokens.
@@ -509,6 +578,13 @@ impl<'a> Costs<'a> {
         }
         Ok(())
     }
+}
+
+pub(crate) fn rate_limit_error() -> StanzaError {
+    StanzaError::with_text(
+        Condition::ResourceConstraint,
+        "too many messages, invitations or changes in a short time; try again later",
+    )
 }
 
 fn now() -> Instant {

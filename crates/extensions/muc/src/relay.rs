@@ -36,6 +36,7 @@ use crate::{
     service::Shared,
     session_transfer::{ARRIVAL_TIMEOUT, ArrivalBuffers, confirm_delivery, departure},
     slow_readers::{self, SlowReaders},
+    throttle::Standings,
     trust_level::is_limited_by_domain,
     unanswered_joins::UnansweredJoins,
     wire::{Delivery, MoveCause, Payload, Report, Request, SessionMove, SessionRecord, Update},
@@ -70,6 +71,7 @@ pub(crate) struct Relay {
     /// Sessions in the record that were detached as of the last update.
     detached_sessions: BTreeSet<Jid>,
     ended_sessions: EndedSessions,
+    standings: Standings,
     /// Requests that the owner has not acked yet, oldest first.
     unacked: VecDeque<UnackedRequest>,
     /// Claim that was announced while updates from the previous owner may still be in flight.
@@ -122,6 +124,7 @@ impl Relay {
         room: Jid,
         events: EventReceiver<RelayEvent>,
         ended_sessions: EndedSessions,
+        standings: Standings,
     ) -> Self {
         Self {
             reported_node: cx.node(),
@@ -134,6 +137,7 @@ impl Relay {
             record: Record::default(),
             detached_sessions: BTreeSet::new(),
             ended_sessions,
+            standings,
             unacked: VecDeque::new(),
             next_claim: None,
             next_lookup: None,
@@ -623,6 +627,7 @@ impl Relay {
         }
         self.drop_responses_to_ended_sessions(&mut update);
         self.slow_readers.update(&update);
+        self.standings.apply(&update);
         let removed = update.delta.removed_sessions.clone();
         self.record.apply(update.delta);
         let detached = BTreeSet::from_iter(update.detached);

@@ -18,6 +18,7 @@ use crate::{
     service::Shared,
     session_id::SessionId,
     session_transfer::arriving_session,
+    throttle::{Standing, Standings},
     wire::{Delivery, Payload},
 };
 
@@ -104,6 +105,7 @@ struct Entry {
     events: EventSender<RelayEvent>,
     queue: QueueBudget,
     ended_sessions: EndedSessions,
+    standings: Standings,
 }
 
 impl Relays {
@@ -164,6 +166,15 @@ impl Relays {
         self.0.lock().get(room).map(|entry| entry.queue.clone())
     }
 
+    /// Returns the standing of a session that this node serves.
+    pub(crate) fn standing(&self, room: &Jid, session: &Jid) -> Standing {
+        let relays = self.0.lock();
+        relays
+            .get(room)
+            .map(|entry| entry.standings.get(session))
+            .unwrap_or_default()
+    }
+
     /// Sends an event to a room's relay without starting one. Returns `false` if there is none.
     pub(crate) fn notify(&self, cx: &Context, room: &Jid, event: RelayEvent) -> bool {
         let relays = self.0.lock();
@@ -212,18 +223,21 @@ fn start(cx: &Context, shared: &Arc<Shared>, room: &Jid) -> Entry {
     // Effectively bounded: `QueueBudget` limits stanzas, and all other events are either responses to them or rare.
     let (events, receiver) = unbounded_channel();
     let ended_sessions = EndedSessions::default();
+    let standings = Standings::default();
     let relay = Relay::new(
         cx.clone(),
         Arc::clone(shared),
         room.clone(),
         receiver,
         ended_sessions.clone(),
+        standings.clone(),
     );
     tokio::spawn(Box::new(relay).run());
     Entry {
         events,
         queue: QueueBudget::for_room(),
         ended_sessions,
+        standings,
     }
 }
 

@@ -44,6 +44,7 @@ use crate::{
     room::RoomResync,
     session_transfer::{confirm_when_queued, expected_nick, is_arrival, is_joining},
     settings::LiveSettings,
+    throttle,
     trust_level::is_limited_by_domain,
     unloaded,
     visit_log::VisitLog,
@@ -476,6 +477,10 @@ impl Service for Rooms {
         }
 
         let room = to.to_bare();
+        if !throttle::wait_for_turn(cx, shared, &room, flow).await? {
+            return Ok(());
+        }
+
         let queue = shared.relays.queue_budget(&room);
         let is_running = queue.is_some() || shared.ownership.owner(room.as_str()).is_some();
         let is_join = unloaded::is_join(&flow.stanza);

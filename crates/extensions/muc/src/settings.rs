@@ -67,7 +67,8 @@ pub struct Settings {
     #[property("muc.unload_secs", "Empty rooms are unloaded after", range = 1..=DAY)]
     #[default(300)]
     pub unload_after_secs: u32,
-    /// Counts the messages and changes that one user sends to one room.
+    /// Counts the messages and changes that one user sends to one room. Above this rate, local accounts and components
+    /// are throttled, while stanzas from remote users and guests are rejected.
     #[property("muc.user_rate_per_second", "Message rate limit per user", range = 1..=100_000)]
     #[default(10)]
     pub user_rate: u32,

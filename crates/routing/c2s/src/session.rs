@@ -16,6 +16,8 @@ mod incoming;
 mod outgoing;
 pub(crate) mod postponed;
 mod responses;
+mod throttled;
+mod transfers;
 
 use std::{
     future::poll_fn,
@@ -35,15 +37,17 @@ use crate::{
     close, fence, hibernation,
     resume::{self, ResumeRequest},
 };
-use postponed::{PostponedFrames, can_be_postponed};
+use postponed::{Postponed, PostponedFrames, can_be_postponed};
 use responses::QueuedResponses;
+use transfers::InBandTransfers;
 
 pub(crate) const INBOUND_RATE: Limit = Limit {
     name: "c2s_bytes",
     subject: "Data received from a client per second",
     unit: Unit::Bytes,
     bounds: &[("connection", Bound::Property("c2s.bytes_per_second"))],
-    when_exceeded: "Reads are throttled. Reconnecting does not reset the account's burst allowance.",
+    when_exceeded: "Reads are throttled. Reconnecting does not reset the account's burst allowance. In-band file \
+         transfers between local users count against proxy65.bytes_per_second instead.",
 };
 
 /// The reason a stream is detached from its connection.
@@ -86,6 +90,7 @@ pub(crate) async fn run(server: Arc<Server>, bound: BoundStream, connection: Box
 
 /// Closes the connection, then ends the session or waits for the client to resume the stream.
 async fn disconnect(mut stream: Box<ConnectedStream>, reason: Disconnect) {
+    let reason = stream.finish_backlog(reason).await;
     let account = &stream.bound.session.account;
     // Save the rate limiter state first, before the client has a chance to reconnect.
     if !account.is_anonymous {
@@ -147,6 +152,7 @@ struct ConnectedStream {
     timers: StreamTimers,
     responses: QueuedResponses,
     postponed: PostponedFrames,
+    transfers: InBandTransfers,
     /// Time at which the stream was attached to this connection.
     connected_at: Timestamp,
 }
@@ -167,6 +173,7 @@ impl ConnectedStream {
             timers,
             responses: QueuedResponses::default(),
             postponed: PostponedFrames::default(),
+            transfers: InBandTransfers::default(),
             connected_at,
         }
     }
@@ -235,8 +242,13 @@ impl ConnectedStream {
             // Stop processing input, even if it is already buffered, while the client is not reading or is rate
             // limited.
             let may_read = !was_congested && self.timers.may_read();
-            let is_backlogged = self.responses.is_full() || self.bound.session.has_too_many_pending_stanzas();
-            let must_wait = is_backlogged && !self.postponed.contains_stream_end();
+            let is_pending_full = self.bound.session.has_too_many_pending_stanzas();
+            let is_delayed = is_pending_full && self.is_throttled();
+            let is_backlogged = self.responses.is_full() || is_pending_full;
+            let must_wait = is_delayed || is_backlogged && !self.postponed.contains_stream_end();
+            if is_delayed && !was_congested && !self.may_postpone() {
+                self.excuse_unread_input();
+            }
             if may_read
                 && !must_wait
                 && let Some(event) = self.next_frame()
@@ -292,7 +304,14 @@ impl ConnectedStream {
 
     /// Returns the next buffered frame without reading from the socket.
     fn next_frame(&mut self) -> Option<Event> {
-        let frame = self.postponed.pop().or_else(|| self.connection.next_parsed())?;
+        let frame = loop {
+            match (self.postponed.pop(), &mut self.bound.stream_management) {
+                (Some(Postponed::Frame(frame)), _) => break frame,
+                (Some(Postponed::Answered), Some(stream_management)) => _ = stream_management.outbox.count_received(),
+                (Some(Postponed::Answered), None) => {}
+                (None, _) => break self.connection.next_parsed()?,
+            }
+        };
         self.timers.record_frame(&*self.connection);
         Some(match frame {
             Ok(frame) => Event::Frame(frame),
@@ -302,23 +321,29 @@ impl ConnectedStream {
 
     /// Scans ahead for an element that cannot wait, such as an ack, postponing the frames that precede it.
     fn next_urgent_element(&mut self) -> Option<Event> {
+        let has_acks = self.bound.stream_management.is_some();
+        let is_throttled = self.is_throttled();
         while self.may_postpone() {
             match self.connection.next_parsed()? {
-                Ok(Frame::Element(element)) if !can_be_postponed(&element) => {
+                Ok(Frame::Element(element)) if has_acks && !can_be_postponed(&element) => {
                     return Some(Event::Frame(Frame::Element(element)));
                 }
+                frame if is_throttled => self.postpone_throttled(frame),
                 frame => self.postponed.push(frame),
             }
-            if self.postponed.contains_stream_end() {
+            if self.postponed.contains_stream_end()
+                && !(is_throttled && self.bound.session.has_too_many_pending_stanzas())
+            {
                 return self.next_frame();
             }
         }
         None
     }
 
-    /// Returns whether to keep reading ahead in search of an ack.
+    /// Returns whether to keep reading ahead in search of an ack, or of a ping from a throttled client.
     fn may_postpone(&self) -> bool {
-        self.bound.stream_management.is_some() && !self.postponed.is_full()
+        let has_reason = self.bound.stream_management.is_some() || self.is_throttled();
+        has_reason && !self.postponed.is_full() && !self.postponed.contains_stream_end()
     }
 
     /// Polls the inbox. While the client is behind on reading or acking, only signals such as a close request are

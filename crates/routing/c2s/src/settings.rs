@@ -70,6 +70,9 @@ pub struct Settings {
     )]
     #[default(Rate::per_second(64 * 1024, 512 * 1024))]
     pub rate: Rate,
+    /// Budget for a client's in-band file transfers to local users. The server copies it from `proxy65.bytes_per_second`.
+    #[default(Rate::UNLIMITED)]
+    pub transfer_rate: Rate,
     /// Parser limits for authenticated clients, advertised via XEP-0478.
     #[property(
         "c2s.stanza_bytes", "Maximum stanza size", part = stanza_bytes, range = 10_000..=10_485_760,

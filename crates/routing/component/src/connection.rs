@@ -337,14 +337,29 @@ impl ComponentStream<'_> {
         base::metrics::COMPONENT_STANZAS_RECEIVED.increment();
         track_presence(&self.server.router, &stanza);
         let privileged = PrivilegedRequest::parse(self.server, domain, &stanza);
-        let Some((sender, privileged)) =
-            privileged.and_then(|request| Some((request.queue_key(&stanza)?.clone(), request)))
-        else {
-            return self.queues.push(stanza).await;
+        let privileged = privileged.and_then(|request| Some((request.queue_key(&stanza)?.clone(), request)));
+        let Self {
+            server,
+            component,
+            stream,
+            queues,
+            ..
+        } = self;
+        let enqueue = async {
+            let Some((sender, privileged)) = privileged else {
+                return queues.push(stanza).await;
+            };
+            let bytes = stanza.size();
+            let work = Arc::clone(server).handle_privileged(stanza, privileged);
+            queues.push_work(&sender, bytes, Box::pin(work)).await
         };
-        let bytes = stanza.size();
-        let work = self.server.clone().handle_privileged(stanza, privileged);
-        self.queues.push_work(&sender, bytes, Box::pin(work)).await
+
+        // Keep writing while the queues are full, or a throttled component would fall behind on its own room traffic.
+        tokio::select! {
+            biased;
+            result = enqueue => result,
+            never = poll_fn(|cx| stream.poll_write(cx, &component.queue)) => match never {},
+        }
     }
 
     /// Advertises the component's privileges if they have changed since the last announcement.

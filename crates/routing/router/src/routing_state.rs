@@ -173,6 +173,15 @@ impl<'a> RoutingState<'a> {
         Some(guard)
     }
 
+    /// Returns whether the client has resumed its stream since it sent the stanza, and therefore retransmits it.
+    #[must_use]
+    pub fn will_be_resent(&self) -> bool {
+        let (Some(sender), Some(number)) = (self.sender_session, self.seq) else {
+            return false;
+        };
+        sender.has_moved() || !sender.pending_acks.is_current(number)
+    }
+
     /// Returns whether the stanza ID just assigned may advance the positions of the account's sessions. See
     /// [`Turn::confirm`].
     pub(crate) fn confirm_turn(&self, router: &Arc<Router>, account: &Account) -> bool {

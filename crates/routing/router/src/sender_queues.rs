@@ -102,7 +102,15 @@ impl SenderQueues {
             return Ok(());
         }
         let sender = self.hasher.hash_one(stanza.from.as_ref().map_or("", Jid::bare_str));
-        self.add(sender, stanza.size(), Work::Route(Box::new(stanza))).await
+        let bytes = stanza.size();
+        if !may_be_throttled(&self.router, &stanza) {
+            return self.add(sender, bytes, Work::Route(Box::new(stanza))).await;
+        }
+
+        // Unlike `Work::Route`, this never blocks the queue's other senders, and is exempt from load shedding.
+        let router = self.router.clone();
+        let work = Box::pin(async move { router.route_incoming(stanza).await });
+        self.add(sender, bytes, Work::Other(work)).await
     }
 
     /// Like [`Self::push`], but for a stanza of size `bytes` that is handled by `work` instead of the router.
@@ -124,6 +132,15 @@ impl SenderQueues {
             .send(QueuedWork { sender, work, _permit })
             .map_err(|_| internal_error())
     }
+}
+
+/// Returns whether the stanza is from a component to a local relay, such as a room, which delays excess traffic from
+/// local senders instead of rejecting it.
+fn may_be_throttled(router: &Router, stanza: &Stanza) -> bool {
+    let (Some(from), Some(to)) = (&stanza.from, &stanza.to) else {
+        return false;
+    };
+    router.trust_policy.is_relay(to) && router.trust_policy.is_component(from)
 }
 
 /// Returns whether the stanza is a response to a request sent by the server itself or on behalf of an account.

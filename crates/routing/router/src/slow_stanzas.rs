@@ -43,6 +43,8 @@ pub(crate) struct SlowStanzas {
     /// Whether the current stanza must move to the background as soon as it blocks. See
     /// [`Session::continue_in_background`].
     is_grace_over: AtomicBool,
+    /// See [`Session::is_throttled`].
+    is_throttled: AtomicBool,
 }
 
 #[derive(Debug, Default)]
@@ -173,6 +175,19 @@ impl Session {
     pub fn continue_in_background(&self) {
         self.slow_stanzas.is_grace_over.store(true, Ordering::Relaxed);
     }
+
+    /// Like [`Self::continue_in_background`], for a stanza that is about to wait for a rate limit.
+    pub fn begin_throttling(&self) {
+        self.continue_in_background();
+        self.slow_stanzas.is_throttled.store(true, Ordering::Relaxed);
+    }
+
+    /// Returns whether a rate limit is delaying the client's stanzas. Such a backlog can take minutes to drain, and the
+    /// stream must stay healthy in the meantime.
+    #[must_use]
+    pub fn is_throttled(&self) -> bool {
+        self.slow_stanzas.is_throttled.load(Ordering::Relaxed)
+    }
 }
 
 impl BackgroundGuard {
@@ -190,6 +205,9 @@ impl Drop for BackgroundGuard {
             let mut state = slow_stanzas.state.lock();
             let was_full = state.is_full();
             state.waiting.retain(|(number, _)| *number != self.number);
+            if state.waiting.is_empty() {
+                slow_stanzas.is_throttled.store(false, Ordering::Relaxed);
+            }
             was_full && !state.is_full()
         };
         slow_stanzas.finished.notify_waiters();

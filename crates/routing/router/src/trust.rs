@@ -155,6 +155,12 @@ impl TrustPolicy {
         self.services.is_relay(jid.domain())
     }
 
+    /// Returns whether a JID belongs to a component, such as a gateway, or to another local service that is not a relay.
+    #[must_use]
+    pub fn is_component(&self, jid: &Jid) -> bool {
+        !self.hosts.contains(jid.domain()) && self.services.is_local(jid.domain()) && !self.is_relay(jid)
+    }
+
     /// Replaces the settings, effective from the next stanza.
     pub fn set_settings(&self, settings: TrustSettings) {
         self.settings.store(Arc::new(settings));
@@ -168,7 +174,9 @@ impl TrustPolicy {
         }
     }
 
-    fn is_allowlisted(&self, sender: &Jid) -> bool {
+    /// Returns whether `trust.senders` lists a JID or its domain.
+    #[must_use]
+    pub fn is_allowlisted(&self, sender: &Jid) -> bool {
         let settings = self.settings();
         let mut allowlist = settings.senders.iter().map(Jid::as_str);
         allowlist.any(|entry| entry == sender.bare_str() || entry == sender.domain())

@@ -3,6 +3,7 @@
 
 use std::{
     borrow::Borrow,
+    convert::Infallible,
     task::{Context, Poll},
     time::Duration,
 };
@@ -68,11 +69,8 @@ impl OpenStream {
                 self.timers.record_frame(&*self.connection);
                 return Poll::Ready(frame.map_or_else(|error| StreamEvent::Failed(error.into()), StreamEvent::Frame));
             }
-            while let Some(queue) = queue
-                && !self.connection.is_congested()
-                && let Poll::Ready(stanza) = queue.poll_next(cx)
-            {
-                self.connection.write_stanza(stanza.borrow());
+            if let Some(queue) = queue {
+                self.write_queued(cx, queue);
             }
             let was_congested = self.connection.is_congested();
             if self.timers.may_read() && !was_congested {
@@ -99,6 +97,31 @@ impl OpenStream {
                 continue;
             }
             return self.timers.poll(cx, &*self.connection, false).map(StreamEvent::Timer);
+        }
+    }
+
+    /// Writes stanzas from `queue` without reading, for use while the owner applies backpressure. Never completes; a
+    /// lost connection is left for [`Self::poll_event`] to report.
+    pub fn poll_write<T: Borrow<Stanza>>(&mut self, cx: &mut Context<'_>, queue: &StanzaQueue<T>) -> Poll<Infallible> {
+        self.timers.defer_read_timeouts();
+        loop {
+            self.write_queued(cx, queue);
+            let was_congested = self.connection.is_congested();
+            let Poll::Ready(Ok(())) = self.connection.poll_flush(cx) else {
+                return Poll::Pending;
+            };
+            self.timers.record_flushed();
+            if !was_congested {
+                return Poll::Pending;
+            }
+        }
+    }
+
+    fn write_queued<T: Borrow<Stanza>>(&mut self, cx: &mut Context<'_>, queue: &StanzaQueue<T>) {
+        while !self.connection.is_congested()
+            && let Poll::Ready(stanza) = queue.poll_next(cx)
+        {
+            self.connection.write_stanza(stanza.borrow());
         }
     }
 

@@ -23,6 +23,8 @@ pub struct Outbox<T> {
     unacked_bytes: usize,
     /// Number of stanzas acknowledged by the peer, modulo 2³².
     acked: u32,
+    /// How many of `acked` were [presumed](Outbox::presume_acked) rather than acknowledged.
+    presumed: u32,
     /// Number of stanzas received from the peer, modulo 2³².
     received: u32,
     /// Number of stanzas sent since the last `<r/>`.
@@ -56,6 +58,7 @@ impl<T> Outbox<T> {
             unacked: VecDeque::new(),
             unacked_bytes: 0,
             acked,
+            presumed: 0,
             received,
             since_request: 0,
             is_request_pending: false,
@@ -85,6 +88,7 @@ impl<T> Outbox<T> {
     /// later stanzas.
     pub fn resume(&mut self, handled: u32) {
         self.received = handled;
+        self.presumed = 0;
         self.is_request_pending = false;
         self.incomplete_ack = None;
     }
@@ -175,7 +179,24 @@ impl<T: AsRef<Stanza>> Outbox<T> {
     pub fn receive_ack(&mut self, ack: &Element) -> Result<impl Iterator<Item = T>, StreamError> {
         let h = handled_count(ack)?;
         self.is_request_pending = false;
+        let lag = self.acked.wrapping_sub(h);
+        if lag <= self.presumed {
+            self.presumed = lag;
+            return Ok(self.acknowledge(self.acked)?);
+        }
+        self.presumed = 0;
         Ok(self.acknowledge(h)?)
+    }
+
+    /// Removes and returns the oldest stanza without waiting for its ack, if `is_dispensable` accepts it.
+    ///
+    /// The stanza can no longer be resent, so a peer that turns out to have missed it cannot resume the stream.
+    pub fn presume_acked(&mut self, is_dispensable: impl FnOnce(&T) -> bool) -> Option<T> {
+        let sent = self.unacked.pop_front_if(|sent| is_dispensable(sent))?;
+        self.unacked_bytes = self.unacked_bytes.saturating_sub(sent.as_ref().size());
+        self.acked = self.acked.wrapping_add(1);
+        self.presumed = self.presumed.saturating_add(1);
+        Some(sent)
     }
 
     /// Removes and returns the stanzas up to sequence number `h`.

@@ -19,6 +19,9 @@ use crate::Connection;
 /// reports what it has received.
 const ACK_REQUEST_DELAY: Duration = Duration::from_secs(10);
 
+/// Maximum refund that a peer can save up, which adds to its burst allowance.
+const MAX_CREDIT_BYTES: usize = 256 * 1024;
+
 /// The timeouts that `StreamTimers` enforces.
 #[derive(Debug, Clone, Copy)]
 pub struct Timeouts {
@@ -58,6 +61,8 @@ pub enum TimerEvent {
 pub struct StreamTimers {
     timeouts: Timeouts,
     rate: RateLimit,
+    /// Refunded bytes, which are deducted from the next reads.
+    credit: usize,
     pinged_at: Option<Instant>,
     write_blocked_since: Option<Instant>,
     overflowing_since: Option<Instant>,
@@ -76,6 +81,7 @@ impl StreamTimers {
         Self {
             timeouts,
             rate,
+            credit: 0,
             pinged_at: None,
             write_blocked_since: None,
             overflowing_since: None,
@@ -103,7 +109,9 @@ impl StreamTimers {
         self.pinged_at = None;
         let now = connection.last_read();
         let bytes = connection.take_bytes_read();
-        self.spend(now, bytes);
+        let credited = bytes.min(self.credit);
+        self.credit -= credited;
+        self.spend(now, bytes - credited);
         if connection.is_mid_element() {
             self.element_since.get_or_insert(now);
         } else {
@@ -122,6 +130,18 @@ impl StreamTimers {
     pub fn record_work(&mut self, bytes: usize) {
         if bytes > 0 {
             self.spend(Instant::now(), bytes);
+        }
+    }
+
+    /// Refunds bytes that were charged to the rate limit but belong to another budget.
+    pub fn refund(&mut self, bytes: usize) {
+        self.credit = (self.credit + bytes).min(MAX_CREDIT_BYTES);
+    }
+
+    /// Restarts the timeouts that only input can clear. Call this while backpressure keeps this end from reading.
+    pub fn defer_read_timeouts(&mut self) {
+        for since in [&mut self.pinged_at, &mut self.element_since].into_iter().flatten() {
+            *since = Instant::now();
         }
     }
 

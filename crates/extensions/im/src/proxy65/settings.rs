@@ -16,7 +16,8 @@ pub struct Settings {
     /// Bandwidth limit per transfer, in bytes per second.
     #[property(
         "proxy65.bytes_per_second", "Maximum file transfer speed", part = amount, range = 0..=1_073_741_824,
-        description = "Bytes per second for each file that passes through the proxy. 0 means no limit."
+        description = "Bytes per second for each file that passes through the proxy, and for each client's in-band transfers \
+             to local users. 0 means no limit."
     )]
     #[effects(none)]
     #[default(Rate::per_second(0, 1 << 20))]

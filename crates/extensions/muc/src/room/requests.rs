@@ -23,6 +23,7 @@ use crate::{
     request::{IqRequest, MessageRequest, PresenceRequest, Request},
     room_request::{Output, RoomRequest},
     session_transfer::{expected_nick, is_arrival, is_departure, is_yield, marks_persisted},
+    throttle,
     trust_level::TrustLevel,
     unloaded::is_join,
     wire::{self, MoveCause},
@@ -170,6 +171,9 @@ impl Room {
             Ok(request) => policy_hooks::charged_jid(request, sender).clone(),
             Err(_) => sender.clone(),
         };
+        let is_failed_lookup = request
+            .as_ref()
+            .is_ok_and(|request| policy_hooks::is_failed_lookup(&self.state, request));
         let traffic = Traffic {
             cx: &cx,
             settings: &settings,
@@ -178,9 +182,10 @@ impl Room {
             trust_level: TrustLevel::for_sender(&cx, &self.state, &charged_jid),
             class: class.unwrap_or(TrafficClass::Room),
             is_iq: matches!(stanza.kind, Kind::Iq(_)),
+            is_throttled: throttle::is_throttled(&cx, &charged_jid) && !is_failed_lookup,
             bytes: stanza.size(),
         };
-        if !is_service(&charged_jid, &room) {
+        if !is_service(&charged_jid, &room) && !traffic.is_throttled {
             shared.rate_limiters.sending_costs(&traffic).charge(&cx, &charged_jid)?;
         }
 

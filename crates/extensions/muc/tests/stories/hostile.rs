@@ -141,6 +141,12 @@ async fn list_quota_spans_all_rooms_of_creator() {
 #[tokio::test]
 async fn occupant_can_leave_during_flood() {
     let (server, mut crone, mut wicca, mut hag) = coven().await;
+    // The flood must reach the room's queue rather than wait for the rate limits.
+    server.settings.store(Arc::new(Settings {
+        user_rate: 100_000,
+        room_rate: 100_000,
+        ..Settings::default()
+    }));
     // The runtime is single-threaded, so the room task runs only if a sender yields.
     let flood = async {
         for _ in 0..=1000 {

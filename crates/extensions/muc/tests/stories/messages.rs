@@ -132,19 +132,27 @@ async fn rate_limit_affects_only_flooding_user() {
     let server = RoomHarness::with_settings(settings).await;
     let mut crone = server.owner(CRONE, FIRST).await;
     let mut wicca = server.occupant(WICCA, SECOND).await;
-    crone.skips();
-    for _ in 0..20 {
-        says(&mut crone, "<body>hi</body>").await;
+    for _ in 0..100 {
+        let message = format!("<message type='groupchat' to='{ROOM}'><body>flood</body></message>");
+        crone.sends_without_waiting(&message).await;
     }
-    let mut rejected_count = 0;
-    while let Some(stanza) = crone.next_stanza() {
-        let error = StanzaError::from_stanza(&stanza);
-        rejected_count += usize::from(error.is_some_and(|error| error.condition == Condition::ResourceConstraint));
+    let message = format!("<message type='groupchat' to='{ROOM}'><body>hi</body></message>");
+    wicca.sends_without_waiting(&message).await;
+
+    let mut floods_before = 0;
+    loop {
+        wicca.waits_for_stanza().await;
+        if wicca
+            .next_stanza()
+            .expect("a stanza")
+            .to_xml()
+            .contains("<body>hi</body>")
+        {
+            break;
+        }
+        floods_before += 1;
     }
-    assert!(rejected_count > 0);
-    wicca.skips();
-    says(&mut wicca, "<body>hi</body>").await;
-    wicca.receives(&groupchat(SECOND, WICCA, "<body>hi</body>"));
+    assert!(floods_before < 50, "{floods_before}");
 }
 
 #[tokio::test]

@@ -104,6 +104,9 @@ impl ConnectedStream {
                 session.capture.record(Direction::Out, &delivery.stanza);
             }
             self.server.router.tracer().trace_sent(session, delivery);
+            if let Some(bytes) = self.transfers.take_refund(&delivery.stanza) {
+                self.timers.refund(bytes);
+            }
             self.connection.write_stanza(&delivery.stanza);
             session.pending_acks.mark_written(delivery);
             self.bound.mark_sent();

@@ -1,6 +1,7 @@
 //! Component stories. Components use real TCP connections, while clients are in-process sessions.
 #![allow(clippy::unwrap_used, missing_docs)]
 
+mod bursts;
 mod disconnect;
 mod privileges;
 

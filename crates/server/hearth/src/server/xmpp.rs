@@ -93,7 +93,10 @@ impl XmppStack {
             rooms: Some(Arc::clone(&room_settings)),
             clients: Some(C2sConfig {
                 tls: c2s_tls.clone(),
-                settings: settings.live(),
+                settings: settings.live_from(|values| c2s::Settings {
+                    transfer_rate: values.read::<im::proxy65::Settings>().rate,
+                    ..values.read()
+                }),
             }),
             federation: Some(S2sConfig {
                 tls: s2s_tls.clone(),
