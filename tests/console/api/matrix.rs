@@ -133,6 +133,7 @@ const EXPECTED: &[(&str, &str, Access)] = &[
     ("GET", "/rooms/{room}/occupants", ALL),
     ("DELETE", "/rooms/{room}/occupants/{nick}", CHANGE),
     ("GET", "/rooms/{room}/affiliations", ALL),
+    ("POST", "/rooms/{room}/affiliations", CHANGE),
     ("PUT", "/rooms/{room}/affiliations/{address}", CHANGE),
     ("GET", "/rooms/{room}/groups", ALL),
     ("PUT", "/rooms/{room}/groups/{group}", CHANGE),

@@ -6,6 +6,7 @@ pub(crate) mod client;
 mod effects;
 mod integrations;
 mod matrix;
+mod member_lists;
 mod offboarding;
 mod read_your_writes;
 mod resources;

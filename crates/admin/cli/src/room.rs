@@ -7,8 +7,8 @@ use jiff::Timestamp;
 use ops::{
     Page, Printout, format_timestamp, one_line, or_dash, parse_time,
     rooms::{
-        Affiliation, ConfigureRoom, CreateRoom, DestroyRoom, ListAffiliations, ListOccupants, ListRoomGroups,
-        ListRooms, Occupant, RoomOrder, SearchVisits, SetAffiliation, SetRoomGroup, ShowRoom,
+        Affiliation, AffiliationChange, ChangeAffiliations, ConfigureRoom, CreateRoom, DestroyRoom, ListAffiliations,
+        ListOccupants, ListRoomGroups, ListRooms, Occupant, RoomOrder, SearchVisits, SetRoomGroup, ShowRoom,
     },
     yes_or_no,
 };
@@ -285,7 +285,7 @@ impl CustomCommand for Affiliations {
     }
 }
 
-/// Set the affiliation of one or more users.
+/// Set the affiliation of one or more users. If one change is rejected, none takes effect.
 #[derive(Debug, Args)]
 pub(crate) struct SetAffiliations {
     /// Room JID, such as garden@conference.localhost.
@@ -298,24 +298,38 @@ pub(crate) struct SetAffiliations {
     /// Reason shown to the room's occupants.
     #[arg(long, default_value = "")]
     reason: String,
+    /// Also remove this affiliation from everyone who is not listed.
+    #[arg(long)]
+    replace: bool,
 }
 
 impl CustomCommand for SetAffiliations {
     const COMMAND: &str = "room.affiliation.set";
 
     async fn run(self, client: &mut Client) -> Result<(), Failure> {
-        for address in self.jids {
-            let request = SetAffiliation {
-                room: self.room.clone(),
-                address,
-                affiliation: self.affiliation,
-                reason: self.reason.clone(),
-            };
-            client
-                .print(&request, |()| format!("{}: changed", request.address))
-                .await?;
-        }
-        Ok(())
+        let affiliation = self.affiliation;
+        let changes = self
+            .jids
+            .into_iter()
+            .map(|address| AffiliationChange { address, affiliation });
+        let request = ChangeAffiliations {
+            room: self.room,
+            changes: changes.collect(),
+            replace: if self.replace { vec![affiliation] } else { Vec::new() },
+            reason: self.reason,
+        };
+        let printed = client.print(&request, |result| {
+            let lines: Vec<String> = result
+                .changed
+                .iter()
+                .map(|entry| format!("{}: changed", entry.address))
+                .collect();
+            match lines.is_empty() {
+                true => "no affiliation changed".to_owned(),
+                false => lines.join("\n"),
+            }
+        });
+        printed.await
     }
 }
 

@@ -5,13 +5,19 @@
 
 use std::time::Duration;
 
-use protocol::{Child, Condition, Element, IqType, Jid, Stanza, StanzaError, xep::data_forms::Form};
+use protocol::{
+    Child, Condition, Element, IqType, Jid, Stanza, StanzaError,
+    xep::{
+        data_forms::Form,
+        muc::{Affiliation, Item},
+    },
+};
 use router::{Context, RequestError};
 use storage::LogId;
 
 use crate::{
     Rooms,
-    request::{IqRequest, bad_request},
+    request::{IqRequest, MAX_CHANGES, bad_request, costly_changes},
 };
 
 /// Namespace for requests that only the MUC service may send.
@@ -117,6 +123,32 @@ pub(crate) fn parse(payload: &Element) -> Result<IqRequest, StanzaError> {
             })
         }
         "reload" => Ok(IqRequest::Reload),
+        "affiliations" => {
+            let items = parse_affiliations(payload).ok_or_else(malformed)?;
+            if costly_changes(&items) > MAX_CHANGES {
+                let text = "too many domains; split them across several requests";
+                return Err(StanzaError::with_text(Condition::NotAcceptable, text));
+            }
+            Ok(IqRequest::ChangeLists(items))
+        }
         _ => Err(Condition::ServiceUnavailable.into()),
     }
+}
+
+/// Parses the compact equivalent of a `muc#admin` request, which fits a whole member list into one stanza. Each child is
+/// named after an affiliation, and contains space-separated JIDs.
+fn parse_affiliations(payload: &Element) -> Option<Vec<Item>> {
+    let mut items = Vec::new();
+    for list in payload.elements() {
+        let affiliation = Affiliation::parse(&list.name)?;
+        for jid in list.own_text().split(' ') {
+            items.push(Item {
+                affiliation: Some(affiliation),
+                jid: Some(jid.parse().ok()?),
+                reason: payload.get("reason").map(str::to_owned),
+                ..Item::default()
+            });
+        }
+    }
+    Some(items)
 }

@@ -7,6 +7,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     iter::successors,
+    sync::Arc,
 };
 
 use base::limits::{Bound, Limit, Unit};
@@ -15,8 +16,8 @@ use storage::{RoomAffiliation, RoomListUsage};
 
 use crate::{nickname::Nickname, trust_level::is_within_domain};
 
-/// Maximum number of affiliations per room.
-const MAX_ENTRIES: usize = 10_000;
+/// Number of affiliations for which the size limits are dimensioned. See [`scale`].
+const BASE_ENTRIES: usize = 10_000;
 /// Maximum total size of a room's affiliations, which stay in memory while the room is loaded.
 const MAX_BYTES: usize = 256 * 1024;
 /// User bans and domain bans may each use a quarter of the maximum count and size, even if the list is otherwise full.
@@ -38,7 +39,8 @@ pub(crate) const AFFILIATION_LISTS: Limit = Limit {
             Bound::Fixed(MAX_BYTES / DOMAIN_DIVISOR),
         ),
     ],
-    when_exceeded: "The change is rejected. User bans and domain bans may each use an additional quarter.",
+    when_exceeded: "The change is rejected. User bans and domain bans may each use an additional quarter. \
+         muc.max_affiliations limits the number of entries, and raising it above 10,000 raises these sizes in proportion.",
 };
 
 /// A room's affiliations, both direct and inherited from groups.
@@ -48,6 +50,8 @@ pub(crate) struct Affiliations {
     entries: BTreeMap<Jid, AffiliationEntry>,
     /// Total size of `entries`.
     bytes: usize,
+    /// Number of `entries` that reserve each nickname [skeleton](Nickname::skeleton).
+    reserved_nicks: BTreeMap<Arc<str>, usize>,
     /// Affiliations inherited from groups. Each lasts only as long as the group membership.
     inherited: BTreeMap<Jid, AffiliationEntry>,
 }
@@ -162,13 +166,9 @@ impl Affiliations {
 
     /// Returns whether `nick`, or a nickname confusable with it, is reserved for anyone other than `user`.
     pub(crate) fn is_reserved(&self, nick: &Nickname, user: &Jid) -> bool {
-        self.entries.iter().any(|(jid, entry)| {
-            let is_similar = entry
-                .nick
-                .as_ref()
-                .is_some_and(|reserved| reserved.is_confusable_with(nick));
-            is_similar && jid.as_str() != user.bare_str()
-        })
+        let holders = self.reserved_nicks.get(nick.skeleton()).copied().unwrap_or_default();
+        let is_own = self.reserved_nick(user).is_some_and(|own| own.is_confusable_with(nick));
+        holders > usize::from(is_own)
     }
 
     /// Returns the direct entries with the given affiliation, sorted by JID.
@@ -179,16 +179,17 @@ impl Affiliations {
     }
 
     /// Returns whether `entry` can be stored without exceeding the size limits. Shrinking an entry is always allowed.
-    pub(crate) fn has_space(&self, jid: &Jid, entry: &AffiliationEntry) -> bool {
+    pub(crate) fn has_space(&self, jid: &Jid, entry: &AffiliationEntry, max_entries: usize) -> bool {
+        let max_bytes = scale(MAX_BYTES, max_entries);
         let existing = self.get(jid);
         let old_size = existing.map_or(0, |entry| entry_size(jid, entry));
         let new_size = entry_size(jid, entry);
-        let is_full = existing.is_none() && self.entries.len() >= MAX_ENTRIES;
-        let has_space = !is_full && self.bytes - old_size + new_size <= MAX_BYTES;
+        let is_full = existing.is_none() && self.entries.len() >= max_entries;
+        let has_space = !is_full && self.bytes - old_size + new_size <= max_bytes;
         let fits = |divisor: usize, predicate: &dyn Fn(&Jid, &AffiliationEntry) -> bool| {
             let used = self.usage_where(predicate);
-            used.entries < (MAX_ENTRIES / divisor) as u64
-                && used.bytes + new_size as u64 <= (MAX_BYTES / divisor) as u64
+            used.entries < (max_entries / divisor) as u64
+                && used.bytes + new_size as u64 <= (max_bytes / divisor) as u64
         };
         let is_domain = |jid: &Jid| jid.local().is_none();
         // Group members count as granted, because an admin chose the group and thousands of them may register.
@@ -284,18 +285,30 @@ impl Affiliations {
     fn insert(&mut self, jid: Jid, entry: AffiliationEntry) {
         self.remove(&jid);
         self.bytes += entry_size(&jid, &entry);
+        if let Some(nick) = &entry.nick {
+            *self.reserved_nicks.entry(nick.skeleton().clone()).or_default() += 1;
+        }
         self.entries.insert(jid, entry);
     }
 
     fn remove(&mut self, jid: &Jid) {
-        if let Some(entry) = self.entries.remove(jid.bare_str()) {
-            self.bytes -= entry_size(jid, &entry);
+        let Some(entry) = self.entries.remove(jid.bare_str()) else {
+            return;
+        };
+        self.bytes -= entry_size(jid, &entry);
+        if let Some(nick) = &entry.nick
+            && let Some(holders) = self.reserved_nicks.remove(nick.skeleton())
+            && holders > 1
+        {
+            self.reserved_nicks.insert(nick.skeleton().clone(), holders - 1);
         }
     }
 
     fn retain(&mut self, predicate: impl Fn(&Jid, &AffiliationEntry) -> bool) {
-        self.entries.retain(|jid, entry| predicate(jid, entry));
-        self.bytes = self.entries.iter().map(|(jid, entry)| entry_size(jid, entry)).sum();
+        let rejected = self.entries.iter().filter(|(jid, entry)| !predicate(jid, entry));
+        for jid in rejected.map(|(jid, _)| jid.clone()).collect::<Vec<_>>() {
+            self.remove(&jid);
+        }
     }
 
     /// Removes a deleted account's entry, or all entries at a deleted domain.
@@ -366,6 +379,11 @@ impl Affiliations {
         });
         (changed.collect(), removed.map(|jid| jid.as_str().to_owned()).collect())
     }
+}
+
+/// Raises a size limit in proportion to `muc.max_affiliations`.
+pub(crate) fn scale(bytes: usize, max_entries: usize) -> usize {
+    bytes.max((bytes / BASE_ENTRIES).saturating_mul(max_entries))
 }
 
 /// Strips the first label from `domain`.
@@ -523,7 +541,7 @@ mod tests {
         let mut affiliations = Affiliations::default();
         let mut users = (0..).map(|number| jid(&format!("user{number}@localhost")));
         let rejected = users.find(|user| {
-            let has_space = affiliations.has_space(user, &ban(1000));
+            let has_space = affiliations.has_space(user, &ban(1000), BASE_ENTRIES);
             if has_space {
                 affiliations.set(user, ban(1000));
             }
@@ -532,10 +550,10 @@ mod tests {
         assert!(affiliations.bytes <= MAX_BYTES && affiliations.bytes > MAX_BYTES - 1100);
         let first = jid("user0@localhost");
         let rejected = rejected.unwrap();
-        assert!(!affiliations.has_space(&first, &ban(5000)));
-        assert!(affiliations.has_space(&first, &ban(999)));
+        assert!(!affiliations.has_space(&first, &ban(5000), BASE_ENTRIES));
+        assert!(affiliations.has_space(&first, &ban(999), BASE_ENTRIES));
         affiliations.set(&first, AffiliationEntry::default());
-        assert!(affiliations.has_space(&rejected, &ban(900)));
+        assert!(affiliations.has_space(&rejected, &ban(900), BASE_ENTRIES));
         affiliations.purge(&jid("localhost"));
         assert_eq!(affiliations, Affiliations::default());
     }

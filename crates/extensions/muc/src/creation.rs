@@ -22,7 +22,7 @@ pub(crate) const ROOMS_PER_CREATOR: Limit = Limit {
     subject: "Rooms per creator",
     unit: Unit::Count,
     bounds: &[("account or remote domain", Bound::Property("muc.rooms_per_creator"))],
-    when_exceeded: "The room is not created.",
+    when_exceeded: "The room is not created. Administrators and trusted senders are exempt.",
 };
 
 /// A room that has just been inserted into the database.
@@ -65,7 +65,8 @@ pub(crate) async fn create(cx: &Context, shared: &Shared, jid: &Jid, creator: &J
 
     check_reservation(cx, service.clone(), jid, creator, &settings).await?;
     cx.check_new_room(creator, jid).await?;
-    if is_admin {
+    let is_trusted = cx.trust_policy().is_allowlisted(creator) || cx.trust_policy().is_component(creator);
+    if is_admin || is_trusted {
         return insert(cx, service, jid, creator, &settings).await;
     }
 

@@ -12,7 +12,7 @@ use router::Context;
 use storage::{RoomId, RoomListUsage, StorageError};
 use tokio::sync::MutexGuard;
 
-use crate::{creation::is_administrator, service::Shared, state::RoomState};
+use crate::{affiliations::scale, creation::is_administrator, service::Shared, state::RoomState};
 
 /// Memory overhead per entry, excluding its strings.
 const ENTRY_BYTES: u64 = 200;
@@ -32,7 +32,8 @@ pub(crate) const LIST_BYTES_PER_CREATOR: Limit = Limit {
     subject: "Memory for affiliations and hats across one creator's rooms",
     unit: Unit::Bytes,
     bounds: &[("creator", Bound::Fixed(QUOTA_BYTES))],
-    when_exceeded: "The change is rejected, unless it is one of the room's first 100 or so bans.",
+    when_exceeded: "The change is rejected, unless it is one of the room's first 100 or so bans. Raising \
+         muc.max_affiliations above 10,000 raises this quota in proportion.",
 };
 
 /// Checks a change to a room's lists against its creator's quota. Administrators are exempt.
@@ -70,9 +71,8 @@ pub(crate) async fn check<'a>(
     let room_count = rooms.count_created(&creator).await.map_err(unavailable)?;
     let lock = shared.list_quota_lock.lock().await;
     let other_rooms_usage = rooms.list_usage(&creator, room).await.map_err(unavailable)?;
-    if bytes + estimated_bytes(other_rooms_usage)
-        > QUOTA_BYTES as u64 + room_count.saturating_sub(QUOTA_ROOMS) * ROOM_BYTES
-    {
+    let quota = scale(QUOTA_BYTES, shared.settings.load().max_affiliations);
+    if bytes + estimated_bytes(other_rooms_usage) > quota as u64 + room_count.saturating_sub(QUOTA_ROOMS) * ROOM_BYTES {
         LIST_BYTES_PER_CREATOR.count_rejection();
         return Err(StanzaError::with_text(
             Condition::ResourceConstraint,

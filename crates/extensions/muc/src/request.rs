@@ -1,6 +1,8 @@
 //! Parses stanzas addressed to a room into a typed [`Request`], which all later stages operate on.
 
 use jiff::Timestamp;
+use std::collections::BTreeSet;
+
 use protocol::{
     Child, Condition, Element, IqType, Jid, Kind, MessageType, PresenceType, Stanza, StanzaError, ns,
     xep::{
@@ -22,7 +24,7 @@ use crate::{
 
 /// Maximum number of invitations per message. The room is blocked while it looks up each invitee.
 const MAX_INVITATIONS: usize = 50;
-/// Maximum number of role and affiliation changes per request. Each can trigger a broadcast.
+/// Maximum number of [costly](costly_changes) role and affiliation changes per request.
 pub(crate) const MAX_CHANGES: usize = 1000;
 /// Maximum presence size. Every joining user receives the presence of all occupants.
 const MAX_PRESENCE_BYTES: usize = 16 * 1024;
@@ -361,10 +363,23 @@ fn parse_iq(stanza: &Stanza, room: &Jid, is_set: bool) -> Result<IqRequest, Stan
     })
 }
 
+/// Counts the items that may trigger repeated broadcasts or scan the affiliation lists. The first affiliation change for
+/// each user does neither, so a member list of any length can be changed in one request.
+pub(crate) fn costly_changes(items: &[Item]) -> usize {
+    let users: BTreeSet<&str> = items
+        .iter()
+        .filter(|item| item.affiliation.is_some())
+        .filter_map(|item| item.jid.as_ref())
+        .filter(|jid| jid.local().is_some())
+        .map(Jid::bare_str)
+        .collect();
+    items.len() - users.len()
+}
+
 fn parse_admin_query(payload: &Element, is_set: bool) -> Result<IqRequest, StanzaError> {
     let items = payload.elements().filter(|item| item.is("item", ns::MUC_ADMIN));
     let items: Vec<Item> = items.map(Item::parse).collect::<Result<_, _>>()?;
-    if items.len() > MAX_CHANGES {
+    if items.len() > MAX_CHANGES && (!is_set || costly_changes(&items) > MAX_CHANGES) {
         return Err(not_acceptable("too many changes; split them across several requests"));
     }
     let mut reasons = items.iter().filter_map(|item| item.reason.as_deref());

@@ -30,7 +30,7 @@ pub struct Settings {
     #[effects(none)]
     #[default("conference".to_owned())]
     pub subdomain: String,
-    /// Deleted rooms do not count. Server administrators have no limit.
+    /// Deleted rooms do not count. Server administrators, components and the senders in trust.senders have no limit.
     #[property("muc.rooms_per_creator", "Maximum rooms created per user", range = 1..=100_000)]
     #[default(100)]
     pub rooms_per_creator: u32,
@@ -38,6 +38,11 @@ pub struct Settings {
     #[property("muc.max_occupants", "Maximum occupants per room", range = 2..=100_000)]
     #[default(2000)]
     pub max_occupants: u32,
+    /// Counts owners, administrators, members and bans, but not users who inherit an affiliation from a group. Their
+    /// JIDs, nicknames and reasons may use 256 KiB per 10,000 entries, so long ones lower the limit.
+    #[property("muc.max_affiliations", "Maximum affiliations per room", range = 10..=200_000)]
+    #[default(10_000)]
+    pub max_affiliations: usize,
     /// Default configuration for new rooms.
     #[properties]
     pub defaults: RoomDefaults,

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     BackendLink, HostId, Invalidation, Log, QueryPeers, RevocationEvent, ServerClock, StorageError, audit_erasure,
-    db::{Db, Row, Sql, Transaction, args},
+    db::{Db, ROWS_PER_STATEMENT, Row, Sql, Transaction, Value, args, repeat_rows},
     deleted_accounts,
     events::EventData,
     groups::{IS_MEMBER, MARK_GROUPS_CHANGED},
@@ -115,6 +115,26 @@ impl Accounts {
         const FIND: &str = select!("", "WHERE host_id = ? AND localpart = ?");
         let row = self.db.row(FIND, args![host.get(), localpart]).await?;
         row.as_ref().map(Account::read).transpose()
+    }
+
+    /// Returns those of `localparts` that have an account on the host, in arbitrary order.
+    #[crate::boxed]
+    pub async fn existing(&self, host: HostId, localparts: &[&str]) -> Result<Vec<String>, StorageError> {
+        const FIND: &str = concat!(
+            "SELECT localpart FROM accounts WHERE host_id = ? AND localpart IN (",
+            repeat_rows!("?"),
+            ")"
+        );
+        let mut found = Vec::new();
+        for chunk in localparts.chunks(ROWS_PER_STATEMENT) {
+            let mut values = vec![Value::from(host.get())];
+            // Pad a short chunk by repeating its last localpart, so that one prepared statement suffices.
+            values.extend((0..ROWS_PER_STATEMENT).map(|index| Value::from(chunk[index.min(chunk.len() - 1)])));
+            for row in self.db.rows(FIND, &values).await? {
+                found.push(row.text(0)?);
+            }
+        }
+        Ok(found)
     }
 
     /// Finds an account by ID.

@@ -1,6 +1,9 @@
 //! Endpoints for a room's owner, admin, member and outcast lists.
 
-use ops::rooms::{Affiliation, AffiliationEntry, ListAffiliations, ListRoomGroups, SetAffiliation, SetRoomGroup};
+use ops::rooms::{
+    Affiliation, AffiliationChange, AffiliationEntry, ChangeAffiliations, ListAffiliations, ListRoomGroups,
+    SetRoomGroup,
+};
 use serde_json::Value;
 
 use super::{
@@ -13,8 +16,7 @@ use super::{
 
 /// An affiliation and the names that Openfire uses for it: `(affiliation, JID list, entry in that list, group list)`.
 type ListNames = (Affiliation, &'static str, &'static str, &'static str);
-/// The affiliation lists, in the order in which they are updated. Owners come first, because a room must always have an
-/// owner.
+/// The affiliation lists. If a request puts a user on several, the last one applies.
 const LISTS: [ListNames; 4] = [
     (Affiliation::Owner, "owners", "owner", "ownerGroups"),
     (Affiliation::Admin, "admins", "admin", "adminGroups"),
@@ -38,24 +40,19 @@ pub(super) async fn handle(call: &Call, method: &str, room: &str, name: &str, pa
             ));
         }
         ("POST" | "PUT", []) => {
-            set_users(
-                call,
-                room,
-                affiliation,
-                &string_list_field(&call.body, list).unwrap_or_default(),
-                method == "PUT",
-            )
-            .await?;
+            let names = string_list_field(&call.body, list).unwrap_or_default();
+            set_users(call, room, &[(affiliation, names)], method == "PUT").await?;
             return Ok(success_reply("POST"));
         }
         ("POST", ["group", group]) => set_group(call, room, group, affiliation).await?,
         ("DELETE", ["group", group]) => set_group(call, room, group, Affiliation::None).await?,
-        ("POST", [name]) => set_users(call, room, affiliation, &[(*name).to_owned()], false).await?,
+        ("POST", [name]) => set_users(call, room, &[(affiliation, vec![(*name).to_owned()])], false).await?,
         ("DELETE", [name]) => {
             let address = call.to_jid(name);
             let mut users = fetch_all(call, room).await?.into_iter();
             if users.any(|user| user.affiliation == affiliation && user.jid.eq_ignore_ascii_case(&address)) {
-                set_user(call, room, address, Affiliation::None).await?;
+                let affiliation = Affiliation::None;
+                change_users(call, room, vec![AffiliationChange { address, affiliation }], Vec::new()).await?;
             }
         }
         _ => return Err(ApiError::unknown_route()),
@@ -100,12 +97,14 @@ pub(super) async fn add_to_room_json(call: &Call, room: &str, room_json: &mut Va
 
 /// Replaces each affiliation list present in `fields`. An empty owner list is ignored.
 pub(super) async fn replace(call: &Call, room: &str, fields: &Value) -> Result<(), ApiError> {
-    for (affiliation, list, _, group_list) in LISTS {
-        if let Some(names) =
-            string_list_field(fields, list).filter(|names| affiliation != Affiliation::Owner || !names.is_empty())
-        {
-            set_users(call, room, affiliation, &names, true).await?;
-        }
+    let lists: Vec<_> = LISTS
+        .into_iter()
+        .filter_map(|(affiliation, list, ..)| Some((affiliation, string_list_field(fields, list)?)))
+        .filter(|(affiliation, names)| *affiliation != Affiliation::Owner || !names.is_empty())
+        .collect();
+    set_users(call, room, &lists, true).await?;
+
+    for (affiliation, _, _, group_list) in LISTS {
         let Some(requested) = string_list_field(fields, group_list) else {
             continue;
         };
@@ -124,54 +123,67 @@ pub(super) async fn replace(call: &Call, room: &str, fields: &Value) -> Result<(
     Ok(())
 }
 
-/// Grants `affiliation` to `names`. If `revoke_others` is set, also revokes it from all other holders.
+/// Grants each affiliation to its list of names, in one transaction. If `revoke_others` is set, also revokes these
+/// affiliations from all other holders.
 async fn set_users(
     call: &Call,
     room: &str,
-    affiliation: Affiliation,
-    names: &[String],
+    lists: &[(Affiliation, Vec<String>)],
     revoke_others: bool,
 ) -> Result<(), ApiError> {
-    let current = fetch_all(call, room)
-        .await?
-        .into_iter()
-        .filter(|entry| entry.affiliation == affiliation);
-    let current: Vec<String> = current.map(|entry| entry.jid).collect();
+    if lists.is_empty() {
+        return Ok(());
+    }
+
     // An existing entry may be a bare domain, which has no `@` and would be mistaken for a username. Leave existing
     // entries as they are when the client sends them back.
-    let resolve_jid = |name: &String| {
-        if current.contains(name) {
-            name.clone()
-        } else {
-            call.to_jid(name).to_lowercase()
-        }
-    };
-    let requested: Vec<String> = names.iter().map(resolve_jid).collect();
-    for jid in requested.iter().filter(|jid| !current.contains(jid)) {
-        set_user(call, room, jid.clone(), affiliation).await?;
-        if call.query_flag("sendInvitations") && affiliation != Affiliation::Outcast {
-            invite(call, room, jid).await?;
+    let mut all_names = lists.iter().flat_map(|(_, names)| names);
+    let mut domains = Vec::new();
+    if all_names.any(|name| !name.contains('@')) {
+        domains = fetch_all(call, room).await?;
+        domains.retain(|entry| !entry.jid.contains('@'));
+    }
+    let mut changes = Vec::new();
+    for (affiliation, names) in lists {
+        for name in names {
+            let is_domain = domains
+                .iter()
+                .any(|entry| entry.affiliation == *affiliation && entry.jid == *name);
+            changes.push(AffiliationChange {
+                address: if is_domain { name.clone() } else { call.to_jid(name) },
+                affiliation: *affiliation,
+            });
         }
     }
-    for jid in current.iter().filter(|jid| revoke_others && !requested.contains(jid)) {
-        set_user(call, room, jid.clone(), Affiliation::None).await?;
+
+    let mut replace = Vec::new();
+    if revoke_others {
+        replace.extend(lists.iter().map(|(affiliation, _)| *affiliation));
     }
-    Ok(())
+    let changed = change_users(call, room, changes, replace).await?;
+    if !call.query_flag("sendInvitations") {
+        return Ok(());
+    }
+    let invitees = changed
+        .into_iter()
+        .filter(|change| !matches!(change.affiliation, Affiliation::None | Affiliation::Outcast));
+    invite(call, room, invitees.map(|change| change.address).collect()).await
 }
 
-pub(super) async fn set_user(
+/// Applies `changes` in one transaction, and returns those that had an effect.
+pub(super) async fn change_users(
     call: &Call,
     room: &str,
-    address: String,
-    affiliation: Affiliation,
-) -> Result<(), ApiError> {
-    call.run(SetAffiliation {
+    changes: Vec<AffiliationChange>,
+    replace: Vec<Affiliation>,
+) -> Result<Vec<AffiliationChange>, ApiError> {
+    let request = ChangeAffiliations {
         room: room.to_owned(),
-        address,
-        affiliation,
+        changes,
+        replace,
         reason: String::new(),
-    })
-    .await
+    };
+    Ok(call.run(request).await?.changed)
 }
 
 async fn set_group(call: &Call, room: &str, group: &str, affiliation: Affiliation) -> Result<(), ApiError> {

@@ -1,13 +1,13 @@
 //! The `/chatrooms` and `/chatservices` endpoints.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use axum::http::StatusCode;
 use ops::{
     access::ListAdministrators,
     openfire_api::{InviteToRoom, ReadHistory, ReadRoom, SetSubject, localpart},
     rooms::{
-        Affiliation, AffiliationEntry, ConfigureRoom, CreateRoom, DestroyRoom, ListOccupants, ListRoomServices,
+        Affiliation, AffiliationChange, ConfigureRoom, CreateRoom, DestroyRoom, ListOccupants, ListRoomServices,
         ListRooms, SetRoomService,
     },
 };
@@ -97,9 +97,7 @@ pub(super) async fn handle(call: &Call, method: &str, path: &[&str]) -> ApiResul
                 .iter()
                 .map(|name| (*name).to_owned())
                 .chain(string_list_field(body, "jidsToInvite").unwrap_or_default());
-            for name in names.collect::<Vec<_>>() {
-                invite(call, &room, &name).await?;
-            }
+            invite(call, &room, names.collect()).await?;
             return Ok(Reply::Empty(StatusCode::OK));
         }
         (_, ["chatrooms", _, name, rest @ ..]) => {
@@ -291,37 +289,44 @@ async fn update_subject_and_affiliations(call: &Call, room: &str, fields: &Value
     affiliations::replace(call, room, fields).await
 }
 
-/// Invites a user or all members of a group. In a members-only room, invitees are also granted membership.
-pub(super) async fn invite(call: &Call, room: &str, name: &str) -> Result<(), ApiError> {
+/// Invites users and all members of groups. In a members-only room, invitees are also granted membership.
+pub(super) async fn invite(call: &Call, room: &str, names: Vec<String>) -> Result<(), ApiError> {
     let details = call.run(ReadRoom { room: room.to_owned() }).await?;
-    let users = affiliations::fetch_all(call, room).await?;
+    let users = affiliations::fetch_all(call, room).await?.into_iter();
+    let users: BTreeMap<_, _> = users.map(|user| (user.jid, user.affiliation)).collect();
     let is_enabled = |field| {
         details
             .values(field)
             .iter()
             .any(|value| value == "1" || value == "true")
     };
-    let is_group = !name.contains('@') && groups::fetch_all(call).await?.iter().any(|group| group.name == name);
-    let invitees = match is_group {
-        true => groups::members(call, name)
-            .await?
-            .into_iter()
-            .map(|member| member.jid)
-            .collect(),
-        false => vec![call.to_jid(name)],
-    };
+
+    let mut group_names = BTreeSet::new();
+    if names.iter().any(|name| !name.contains('@')) {
+        group_names.extend(groups::fetch_all(call).await?.into_iter().map(|group| group.name));
+    }
+    let mut invitees = Vec::new();
+    for name in &names {
+        match !name.contains('@') && group_names.contains(name) {
+            true => invitees.extend(groups::members(call, name).await?.into_iter().map(|member| member.jid)),
+            false => invitees.push(call.to_jid(name)),
+        }
+    }
+    invitees.retain(|to| users.get(&to.to_lowercase()) != Some(&Affiliation::Outcast));
+
+    let new_members: Vec<_> = invitees
+        .iter()
+        .filter(|to| !users.contains_key(&to.to_lowercase()))
+        .map(|to| AffiliationChange {
+            address: to.clone(),
+            affiliation: Affiliation::Member,
+        })
+        .collect();
+    if is_enabled("muc#roomconfig_membersonly") && !new_members.is_empty() {
+        affiliations::change_users(call, room, new_members, Vec::new()).await?;
+    }
 
     for to in invitees {
-        match users.iter().find(|user| user.jid.eq_ignore_ascii_case(&to)) {
-            Some(AffiliationEntry {
-                affiliation: Affiliation::Outcast,
-                ..
-            }) => continue,
-            None if is_enabled("muc#roomconfig_membersonly") => {
-                affiliations::set_user(call, room, to.clone(), Affiliation::Member).await?;
-            }
-            _ => {}
-        }
         let password = if is_enabled(HAS_PASSWORD) {
             details.values(PASSWORD).concat()
         } else {

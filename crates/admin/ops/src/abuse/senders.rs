@@ -134,7 +134,8 @@ fn table_row(sender: &Sender) -> [String; 8] {
 }
 
 impl Services {
-    /// Returns warnings about the most suspicious senders that are not yet blocked or locked.
+    /// Returns warnings about the most suspicious senders that are not yet blocked or locked, and about local senders
+    /// that have lost stanzas to a quota.
     ///
     /// The messages contain no counts, because a dismissed warning would reappear whenever its text changed.
     ///
@@ -144,10 +145,15 @@ impl Services {
     pub async fn sender_findings(&self) -> Result<Vec<Finding>, OpsError> {
         let mut findings = Vec::new();
         for counts in self.sessions.senders().await?.senders {
-            if counts.suspicion().is_none() || findings.len() == MAX_WARNINGS {
+            if findings.len() >= MAX_WARNINGS {
                 break;
             }
-            findings.extend(Sender::from_counts(self, counts).await?.warning.map(|message| Finding {
+            let quota_findings = quota_findings(&counts);
+            if counts.suspicion().is_none() && quota_findings.is_empty() {
+                continue;
+            }
+            let sender = Sender::from_counts(self, counts).await?;
+            findings.extend(sender.warning.map(|message| Finding {
                 severity: "warn",
                 subject: text!("abuse"),
                 message,
@@ -155,9 +161,53 @@ impl Services {
                     "review the sender's activity (hearth sender list), and block or lock the sender if it is spam"
                 )),
             }));
+            if !sender.is_stopped {
+                findings.extend(quota_findings);
+            }
         }
         Ok(findings)
     }
+}
+
+/// Returns a warning for each quota that has rejected a local sender's stanzas. Bots and bridges tend to ignore the errors,
+/// so a single rejection is enough.
+fn quota_findings(counts: &SenderCounts) -> Vec<Finding> {
+    let is_trusted = match counts.kind {
+        SenderKind::Account => false,
+        SenderKind::Trusted => true,
+        SenderKind::Domain | SenderKind::Guests => return Vec::new(),
+    };
+    let origin = &counts.origin;
+    let finding = |limit: &String| {
+        let (message, advice) = match (limit.as_str(), is_trusted) {
+            ("offline_messages", false) => (
+                text!("messages from {origin} were rejected because a recipient's offline queue is full"),
+                text!(
+                    "if this is a legitimate bot, add it to trust.senders, or raise offline.quota_messages and offline.quota_bytes"
+                ),
+            ),
+            ("offline_messages", true) => (
+                text!("messages from {origin} were rejected because a recipient's offline queue is full"),
+                text!("raise offline.quota_messages and offline.quota_bytes"),
+            ),
+            ("muc_created", false) => (
+                text!("{origin} has reached the maximum number of created rooms"),
+                text!("if this is a legitimate bot, add it to trust.senders, or raise muc.rooms_per_creator"),
+            ),
+            ("muc_invitations", false) => (
+                text!("room invitations from {origin} were rejected because it sends too many"),
+                text!("if this is a legitimate bot, add it to trust.senders"),
+            ),
+            _ => return None,
+        };
+        Some(Finding {
+            severity: "warn",
+            subject: text!("quotas"),
+            message,
+            advice: Some(advice),
+        })
+    };
+    counts.violations.keys().filter_map(finding).collect()
 }
 
 impl Sender {

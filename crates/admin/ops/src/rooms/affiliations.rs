@@ -74,7 +74,7 @@ impl Operation for ListAffiliations {
         let size = self.page.size()?;
         let found = find_room(cx, &self.room).await?;
         let text = self.text.trim().to_lowercase();
-        // A room has at most 10,000 affiliations, so filter them in memory.
+        // A room's affiliations are limited by `muc.max_affiliations`, so filter them in memory.
         let stored = cx.storage.rooms().affiliations(found.id()).await?;
         let all = stored.into_iter().filter_map(|stored| {
             Some(AffiliationEntry {

@@ -4,6 +4,7 @@
 //! see them immediately.
 
 mod administrators;
+mod affiliation_lists;
 mod affiliations;
 mod configuration;
 mod control;
@@ -18,8 +19,8 @@ use protocol::{Element, IqType, Jid};
 use storage::{RoomId, RoomSearchResult, RoomService};
 
 pub use self::{
-    administrators::*, affiliations::*, configuration::*, control::*, destroyed::*, list::*, messages::*, occupants::*,
-    services::*, visits::*,
+    administrators::*, affiliation_lists::*, affiliations::*, configuration::*, control::*, destroyed::*, list::*,
+    messages::*, occupants::*, services::*, visits::*,
 };
 use crate::operation::prelude::*;
 
@@ -34,6 +35,7 @@ pub(crate) fn declare(table: &mut impl OperationTable) {
     table.add_with_command::<KickOccupant>();
     table.add::<ListAffiliations>();
     table.add::<SetAffiliation>();
+    table.add::<ChangeAffiliations>();
     table.add_with_command::<ListRoomGroups>();
     table.add::<SetRoomGroup>();
     table.add::<SearchVisits>();

@@ -40,6 +40,36 @@ async fn domain_that_keeps_hitting_limits_raises_warning_until_blocked() {
     assert_eq!(fixture.call(&host_admin, ListSenders {}).await.unwrap().senders, []);
 }
 
+#[tokio::test]
+async fn bot_that_fills_offline_queue_raises_warning_that_names_cure() {
+    for is_contact in [false, true] {
+        let harness = Harness::open().await;
+        let fixture = services(&harness, true);
+        harness.account("juliet@localhost").await;
+        if is_contact {
+            harness.make_contacts("bot@localhost", "juliet@localhost").await;
+        }
+        let mut bot = harness.client("bot@localhost/x").await;
+        let mut send = async |count| {
+            for _ in 0..count {
+                bot.sends("<message type='chat' to='juliet@localhost'><body>Alert</body></message>")
+                    .await;
+            }
+            std::iter::from_fn(|| bot.next_stanza()).count()
+        };
+
+        assert_eq!(send(500).await, 0);
+        assert!(fixture.sender_findings().await.unwrap().is_empty());
+        assert_eq!(send(1).await, 1);
+        let findings = fixture.sender_findings().await.unwrap();
+        let [finding] = &findings[..] else {
+            panic!("{findings:?}")
+        };
+        assert!(finding.message.to_string().contains("bot@localhost"));
+        assert!(finding.advice.as_ref().unwrap().to_string().contains("trust.senders"));
+    }
+}
+
 const EVE: &str = "eve@localhost";
 
 /// Starts a server on which Eve and Steve have each sent Juliet an offline message and a subscription request.

@@ -138,6 +138,14 @@ impl QuotaRequest {
         self.full_partitions(usage).next().is_none()
     }
 
+    /// Returns whether the message would put a local account or a component over its own allowance, whatever its trust
+    /// level. Administrators can lift that limit, and are therefore told about it.
+    pub(super) fn exceeds_local_allowance(&self, cx: &Context, usage: impl Fn(Partition) -> LogUsage) -> bool {
+        let is_local = cx.hosts().contains(self.sender.domain()) || cx.trust_policy().is_component(&self.sender);
+        let is_own = |partition| matches!(partition, Partition::Sender(_) | Partition::Trusted);
+        is_local && !self.is_relayed && self.full_partitions(usage).any(is_own)
+    }
+
     /// Returns whether the message would put a stranger over their own per-sender quota.
     pub(super) fn exceeds_sender_quota(&self, usage: impl Fn(Partition) -> LogUsage) -> bool {
         let is_own = |partition| matches!(partition, Partition::Sender(_));

@@ -310,7 +310,8 @@ impl AccountUsage {
             return true;
         }
         OFFLINE_MESSAGES.count_rejection();
-        if request.exceeds_sender_quota(|partition| self.used(partition)) {
+        let usage = |partition| self.used(partition);
+        if request.exceeds_sender_quota(usage) || request.exceeds_local_allowance(cx, usage) {
             cx.record_limit_hit(&request.sender, &OFFLINE_MESSAGES);
         } else if let Some(full) = request.full_partitions(|partition| self.used(partition)).last() {
             // Contacts alone can fill the overall quota, so do not blame strangers for that.

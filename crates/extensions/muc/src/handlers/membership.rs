@@ -182,11 +182,11 @@ pub(super) fn set(
     cause: &Cause,
 ) -> Result<(), StanzaError> {
     let affiliations = &request.room.affiliations;
-    if !affiliations.has_space(jid, &entry) {
+    if !affiliations.has_space(jid, &entry, request.inputs.settings.max_affiliations) {
         AFFILIATION_LISTS.count_rejection();
         return Err(StanzaError::with_text(
             Condition::ResourceConstraint,
-            "this room's affiliation lists are full",
+            "this room's affiliation lists are full; a server administrator can raise muc.max_affiliations",
         ));
     }
 
@@ -215,10 +215,11 @@ pub(super) fn set(
 /// Announces an affiliation change for a user who is not in the room (§10.3, §10.6, §10.7).
 ///
 /// Clients need a private room's member list for end-to-end encryption. Only occupants who can see real JIDs are
-/// notified.
+/// notified. A bulk change announces only its first entries, or it would overflow the occupants' inboxes.
 fn announce_non_occupant_change(request: &mut RoomRequest<'_>, user: &Jid) {
     let room = &*request.room;
-    if room.is_locked || !room.occupants.by_user(user).is_empty() {
+    let is_bulk = request.output.notifications.len() >= MAX_CHANGES;
+    if room.is_locked || is_bulk || !room.occupants.by_user(user).is_empty() {
         return;
     }
     let item = Item {

@@ -37,4 +37,5 @@ mod server_administrators;
 mod strangers;
 mod subject;
 mod support;
+mod throttling;
 mod unconfigured;

@@ -3,7 +3,9 @@
 use i18n::StaticText;
 
 use super::{RoomId, Rooms};
-use crate::db::{MAX_JID_BYTES, MAX_PART_BYTES, Sql, Transaction, args, checked_key};
+use crate::db::{
+    MAX_JID_BYTES, MAX_PART_BYTES, ROWS_PER_STATEMENT, Sql, Transaction, Value, args, checked_key, repeat_rows,
+};
 use crate::{Invalidation, StorageError};
 
 /// A user's affiliation with a room. Unaffiliated users normally have no row.
@@ -39,6 +41,26 @@ impl RoomAffiliation {
     }
 }
 
+/// Builds a statement that inserts or updates the given rows of placeholders.
+macro_rules! upsert {
+    ($rows:expr) => {
+        Sql::with_mysql(
+            concat!(
+                "INSERT INTO room_affiliations (room_id, jid, affiliation, nick, reason, is_granted, gets_messages) VALUES ",
+                $rows,
+                " ON CONFLICT (room_id, jid) DO UPDATE SET affiliation = excluded.affiliation, nick = excluded.nick, \
+                 reason = excluded.reason, is_granted = excluded.is_granted, gets_messages = excluded.gets_messages"
+            ),
+            concat!(
+                "INSERT INTO room_affiliations (room_id, jid, affiliation, nick, reason, is_granted, gets_messages) VALUES ",
+                $rows,
+                " ON DUPLICATE KEY UPDATE affiliation = VALUES(affiliation), nick = VALUES(nick), \
+                 reason = VALUES(reason), is_granted = VALUES(is_granted), gets_messages = VALUES(gets_messages)"
+            ),
+        )
+    };
+}
+
 impl Rooms {
     /// Returns all of a room's affiliations, ordered by JID. The query has no limit, so callers must cap the number
     /// that they store.
@@ -61,7 +83,8 @@ impl Rooms {
             .collect()
     }
 
-    /// Atomically stores the `changed` affiliations and deletes those of the JIDs in `removed`.
+    /// Atomically stores the `changed` affiliations and deletes those of the JIDs in `removed`. No JID may appear
+    /// twice in `changed`.
     #[crate::boxed]
     pub async fn set_affiliations(
         &self,
@@ -70,11 +93,30 @@ impl Rooms {
         removed: &[String],
     ) -> Result<(), StorageError> {
         const REMOVE: &str = "DELETE FROM room_affiliations WHERE room_id = ? AND jid = ?";
+        const REMOVE_MANY: &str = concat!(
+            "DELETE FROM room_affiliations WHERE room_id = ? AND jid IN (",
+            repeat_rows!("?"),
+            ")"
+        );
+        const PUT_MANY: Sql = upsert!(repeat_rows!("(?, ?, ?, ?, ?, ?, ?)"));
         let mut tx = self.db.begin().await?;
-        for jid in removed {
+
+        let (chunks, rest) = removed.as_chunks::<ROWS_PER_STATEMENT>();
+        for chunk in chunks {
+            let mut values = vec![Value::from(room.get())];
+            values.extend(chunk.iter().map(|jid| Value::from(jid.as_str())));
+            tx.execute(REMOVE_MANY, &values).await?;
+        }
+        for jid in rest {
             tx.execute(REMOVE, args![room.get(), jid.as_str()]).await?;
         }
-        for affiliation in changed {
+
+        let (chunks, rest) = changed.as_chunks::<ROWS_PER_STATEMENT>();
+        for chunk in chunks {
+            let rows: Result<Vec<_>, _> = chunk.iter().map(|affiliation| row(room, affiliation)).collect();
+            tx.execute(PUT_MANY, rows?.as_flattened()).await?;
+        }
+        for affiliation in rest {
             put(&mut tx, room, affiliation).await?;
         }
         tx.write_events(&self.events).await?;
@@ -85,16 +127,11 @@ impl Rooms {
 
 /// Inserts or updates an affiliation.
 pub(super) async fn put(tx: &mut Transaction, room: RoomId, affiliation: &RoomAffiliation) -> Result<(), StorageError> {
-    const PUT: Sql = Sql::with_mysql(
-        "INSERT INTO room_affiliations (room_id, jid, affiliation, nick, reason, is_granted, gets_messages) \
-         VALUES (?, ?, ?, ?, ?, ?, ?) \
-         ON CONFLICT (room_id, jid) DO UPDATE SET affiliation = excluded.affiliation, nick = excluded.nick, \
-         reason = excluded.reason, is_granted = excluded.is_granted, gets_messages = excluded.gets_messages",
-        "INSERT INTO room_affiliations (room_id, jid, affiliation, nick, reason, is_granted, gets_messages) \
-         VALUES (?, ?, ?, ?, ?, ?, ?) \
-         ON DUPLICATE KEY UPDATE affiliation = VALUES(affiliation), nick = VALUES(nick), reason = VALUES(reason), \
-         is_granted = VALUES(is_granted), gets_messages = VALUES(gets_messages)",
-    );
+    const PUT: Sql = upsert!("(?, ?, ?, ?, ?, ?, ?)");
+    tx.execute(PUT, &row(room, affiliation)?).await.map(|_| ())
+}
+
+fn row(room: RoomId, affiliation: &RoomAffiliation) -> Result<[Value<'_>; 7], StorageError> {
     let jid = checked_key(
         StaticText("the size of the JID in bytes"),
         &affiliation.jid,
@@ -102,7 +139,7 @@ pub(super) async fn put(tx: &mut Transaction, room: RoomId, affiliation: &RoomAf
     )?;
     let nick = affiliation.nick.as_deref();
     let nick = nick.map(|nick| checked_key(StaticText("the size of the nickname in bytes"), nick, MAX_PART_BYTES));
-    let values = args![
+    Ok(*args![
         room.get(),
         jid,
         affiliation.affiliation.as_str(),
@@ -110,6 +147,5 @@ pub(super) async fn put(tx: &mut Transaction, room: RoomId, affiliation: &RoomAf
         affiliation.reason.as_deref(),
         affiliation.is_granted.map(i64::from),
         affiliation.wants_offline_delivery,
-    ];
-    tx.execute(PUT, values).await.map(|_| ())
+    ])
 }
