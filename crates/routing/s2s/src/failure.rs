@@ -60,6 +60,11 @@ impl Failure {
         self.condition != Condition::NotAllowed
     }
 
+    /// Returns whether the domain has a server, which may be back shortly.
+    pub(crate) fn is_transient(&self) -> bool {
+        self.condition == Condition::RemoteServerTimeout
+    }
+
     /// Returns the error used to bounce queued stanzas. It omits the details, which may reveal private IP addresses.
     pub(crate) fn to_stanza_error(&self) -> StanzaError {
         let text = match self.condition {

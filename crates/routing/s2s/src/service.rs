@@ -1,6 +1,9 @@
 //! The router service that forwards stanzas for all non-local domains to their remote servers.
 
-use std::sync::{Arc, Weak};
+use std::{
+    sync::{Arc, Weak},
+    time::Duration,
+};
 
 use bytes::Bytes;
 use protocol::{Condition, Jid, Kind, Stanza, StanzaError};
@@ -118,9 +121,14 @@ impl Server {
             .trace_outgoing(stanza, router::Step::QueuedForServer);
         let charged_jid = initiator.unwrap_or(to);
         let retry_time = self.router.retry_time(stanza);
+        let is_user_message = matches!(stanza.kind, Kind::Message(_))
+            && !stanza.kind.is_error()
+            && !self.router.trust_policy().is_relay(from);
+        let hold_secs = if is_user_message { settings.hold_secs } else { 0 };
         let push = || {
             let mut queued = QueuedStanza::new(stanza.clone(), retry_time);
             queued.has_initiator = initiator.is_some();
+            queued.hold_time = Duration::from_secs(hold_secs);
             self.links.push(
                 pair.clone(),
                 queued,

@@ -66,10 +66,15 @@ pub struct Settings {
     #[default(30)]
     pub timeout_secs: u64,
     /// How long to wait after a failed connection attempt. During this time, messages to that domain are bounced
-    /// immediately.
+    /// immediately, unless s2s.hold_secs applies.
     #[property("s2s.retry_secs", "Reconnection delay", range = 0..=3600)]
     #[default(10)]
     pub retry_secs: u64,
+    /// When a remote server becomes unreachable, as during a restart, users' messages stay queued for this long before
+    /// they are bounced. Set this to 0 to bounce them after the first failed connection attempt.
+    #[property("s2s.hold_secs", "Queue time for messages to an unreachable server", range = 0..=300)]
+    #[default(15)]
+    pub hold_secs: u64,
     /// Outgoing connections to remote servers are closed after being idle for this long.
     #[property("s2s.idle_secs", "Federation idle timeout", range = 10..=DAY)]
     #[default(1800)]

@@ -70,6 +70,9 @@ pub(crate) struct QueuedStanza {
     /// How long the stanza may stay queued while the remote server is unreachable. This is zero except for stanzas that
     /// a room sends to its occupants; see [`router::Router::retry_time`].
     retry_time: Duration,
+    /// Like `retry_time`, but for a user's message, which only waits during the first moments of an outage and is never
+    /// resent.
+    pub(crate) hold_time: Duration,
     /// Whether the stanza was already written once to a stream that then failed.
     is_resend: bool,
     /// Whether the stanza results from a sender's action, as opposed to being requested by its recipient; see
@@ -84,6 +87,7 @@ impl QueuedStanza {
             stanza,
             queued_at: Instant::now(),
             retry_time,
+            hold_time: Duration::ZERO,
             is_resend: false,
             has_initiator: false,
             memory_permit: None,
@@ -153,6 +157,8 @@ struct State {
     /// When the link last queued a stanza or opened its stream. `None` if it has since been asked to close.
     used_at: Option<Instant>,
     failure: Option<(Failure, Instant)>,
+    /// When the current series of failed connection attempts began.
+    failing_since: Option<Instant>,
     outage: Option<Outage>,
     /// Canceled to close the stream, either by an administrator or by eviction.
     closing: CancellationToken,
@@ -195,14 +201,15 @@ impl Links {
         settings: &Settings,
     ) -> Result<Option<Arc<Link>>, Rejection> {
         let queued: QueuedStanza = stanza.into();
-        // A stanza that cannot wait out an outage is either rejected or triggers an immediate connection attempt.
-        let is_urgent = queued.retry_time.is_zero();
         let mut links = self.links.lock();
         let link = links.get(&pair).cloned();
         let is_new = link.is_none();
         let link = link.unwrap_or_else(|| Arc::new(Link::new(pair)));
         let mut state = link.state.lock();
 
+        state.expire_failures(settings);
+        // A stanza that cannot wait out an outage is either rejected or triggers an immediate connection attempt.
+        let is_urgent = queued.retry_time.is_zero() && !state.may_hold(&queued);
         if is_urgent && let Some(error) = state.recent_failure(settings) {
             return Err(Rejection { error, limit: None });
         }
@@ -277,6 +284,7 @@ impl Links {
         state.stream = Some(stream);
         state.used_at = Some(Instant::now());
         state.failure = None;
+        state.failing_since = None;
         state.outage = None;
     }
 
@@ -356,6 +364,22 @@ impl State {
         let (failure, at) = self.failure.as_ref()?;
         let is_idle = !self.is_running || self.is_backing_off();
         (is_idle && at.elapsed() < Duration::from_secs(settings.retry_secs)).then(|| failure.to_stanza_error())
+    }
+
+    /// Ends a series of failures that is too old to say anything about the remote server.
+    fn expire_failures(&mut self, settings: &Settings) {
+        let max_age = Duration::from_secs(settings.retry_secs + settings.hold_secs);
+        if !self.is_running && self.failure.as_ref().is_none_or(|(_, at)| at.elapsed() > max_age) {
+            self.failing_since = None;
+        }
+    }
+
+    /// Returns whether a user's message may wait for another connection attempt, because the outage has only just begun.
+    fn may_hold(&self, queued: &QueuedStanza) -> bool {
+        let (Some((failure, _)), Some(failing_since)) = (&self.failure, self.failing_since) else {
+            return false;
+        };
+        failure.is_transient() && failing_since.min(queued.queued_at).elapsed() < queued.hold_time
     }
 
     fn is_backing_off(&self) -> bool {

@@ -3,7 +3,7 @@
 //! Most stanzas are bounced after one failed connection attempt. However, stanzas that a local room sends to remote
 //! occupants stay queued for [`router::Router::retry_time`] while the link reconnects with backoff, so the occupants
 //! miss nothing when their server restarts. In the meantime, both the stanzas and the link keep counting toward the
-//! limits in `quotas`.
+//! limits in `quotas`. Users' messages are held likewise, but only for the first `s2s.hold_secs` of an outage.
 
 use std::time::Duration;
 
@@ -82,9 +82,11 @@ impl Link {
         let mut state = self.state.lock();
         let outage = state.outage.take();
         let may_retry = may_retry && failure.is_remote() && !outage.as_ref().is_some_and(|outage| outage.is_evicted);
-        let bounced = self.keep_only(|queued| may_retry && queued.queued_at.elapsed() < queued.retry_time);
         state.stream = None;
         state.failure = failure.is_remote().then(|| (failure, Instant::now()));
+        state.failing_since.get_or_insert_with(Instant::now);
+        let may_wait = |queued: &QueuedStanza| queued.queued_at.elapsed() < queued.retry_time || state.may_hold(queued);
+        let bounced = self.keep_only(|queued| may_retry && may_wait(queued));
         if self.queue.is_empty() {
             state.is_running = false;
             state.permit = None;

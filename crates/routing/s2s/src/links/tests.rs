@@ -274,3 +274,29 @@ async fn links_in_outage_can_be_evicted() {
             .await
     );
 }
+
+#[tokio::test(start_paused = true)]
+async fn user_messages_are_held_only_at_start_of_outage() {
+    let links = Links::default();
+    let settings = Settings::default();
+    let hold_time = Duration::from_secs(settings.hold_secs);
+    let push = |domain| {
+        let mut queued = QueuedStanza::from(message());
+        queued.hold_time = hold_time;
+        links.push(pair(domain), queued, None, &settings)
+    };
+    let refused = || Failure::unreachable("connection refused");
+
+    let link = push("a.example").unwrap().unwrap();
+    assert!(link.fail(refused(), true).0.is_empty());
+    tokio::time::advance(hold_time).await;
+    assert_eq!(link.fail(refused(), true).0.len(), 1);
+    assert!(push("a.example").is_err());
+
+    tokio::time::advance(10 * hold_time).await;
+    push("a.example").unwrap();
+    assert!(link.fail(refused(), true).0.is_empty(), "this is a new outage");
+
+    let unknown = push("b.example").unwrap().unwrap();
+    assert_eq!(unknown.fail(Failure::not_found("no records"), true).0.len(), 1);
+}

@@ -197,6 +197,41 @@ async fn iq_to_unreachable_occupant_bounces_without_removal() {
     expect_ids(&mut Peer::accept_stream(&listener, SM_FEATURE).await, &["later"]).await;
 }
 
+/// Returns the default settings, except that a test can act as the remote server.
+fn defaults_without_tls() -> Settings {
+    Settings {
+        is_tls_required: false,
+        needs_certificates: false,
+        ..Settings::default()
+    }
+}
+
+fn chat(id: &str) -> String {
+    format!("<message type='chat' to='remy@far.example' id='{id}'><body>hi</body></message>")
+}
+
+#[tokio::test]
+async fn user_messages_wait_out_short_outage() {
+    let server = one_server(&defaults_without_tls()).await;
+    let (listener, address) = listener().await;
+    server.add_route("far.example", address);
+    let mut ann = server.harness.online("ann@localhost/a").await;
+
+    // The request fails at once, and must not take the messages that follow it along.
+    ann.sends("<iq type='get' id='p' to='far.example'><ping xmlns='urn:xmpp:ping'/></iq>")
+        .await;
+    fail_attempt(&listener).await;
+    ann.waits_for_stanza().await;
+    ann.skips();
+    for id in ["one", "two"] {
+        ann.sends(&chat(id)).await;
+        ann.receives_nothing();
+        fail_attempt(&listener).await;
+    }
+    expect_ids(&mut Peer::accept_stream(&listener, SM_FEATURE).await, &["one", "two"]).await;
+    ann.receives_nothing();
+}
+
 #[tokio::test]
 async fn message_in_flight_during_shutdown_is_delivered() {
     let server = one_server(&plain()).await;

@@ -37,6 +37,7 @@ pub(crate) fn plain() -> Settings {
         is_tls_required: false,
         needs_certificates: false,
         retry_secs: 0,
+        hold_secs: 0,
         ..Settings::default()
     }
 }
