@@ -155,10 +155,12 @@ impl CorrespondentLog {
         let is_private =
             !to.is_bare() && matches!(flow.stanza.kind, Kind::Message(_)) && self.trust_policy.is_relay(to);
         let jid = if is_private { to.as_str() } else { to.bare_str() };
-        if account.has_contact(jid)
-            || !self.is_deliberate(&flow.stanza, to)
-            || self.trust_policy.trust(account, to) == Trust::Trusted
-        {
+        if account.has_contact(jid) || !self.is_deliberate(&flow.stanza, to) {
+            return;
+        }
+        // A gateway is trusted, but only those of its addresses that are contacts may wake a device without limit.
+        let is_behind_gateway = to.local().is_some() && self.trust_policy.is_component(to);
+        if self.trust_policy.trust(account, to) == Trust::Trusted && !is_behind_gateway {
             return;
         }
         self.add_correspondent(account, if is_private { to.clone() } else { to.to_bare() });

@@ -230,6 +230,28 @@ async fn joined_remote_room_is_not_treated_as_stranger() {
 }
 
 #[tokio::test]
+async fn gateway_addresses_share_one_allowance_unless_they_are_contacts() {
+    let harness = with_texts().await;
+    let mut app = App::new(&harness);
+    let gateway = Arc::new(FakeRemoteServers::default());
+    let _gateway = harness.router.services().register("sms.localhost", gateway);
+    let mut juliet = harness.client(JULIET).await;
+    enables(&mut juliet, "n", "").await;
+    says(&mut juliet, "nurse@sms.localhost", "Hello").await;
+    juliet.leaves().await;
+
+    let spammers = (0..400).map(|number| (number.to_string(), "spam"));
+    for (sender, text) in spammers.chain([("nurse".to_owned(), "last")]) {
+        let head = format!("type='chat' from='{sender}@sms.localhost' to='juliet@localhost'");
+        harness
+            .inject(&format!("<message {head}><body>{text}</body></message>"))
+            .await;
+    }
+    let announced = count_until(&mut app, "last").await;
+    assert!((101..150).contains(&announced), "{announced}");
+}
+
+#[tokio::test]
 async fn notifications_to_slow_service_are_coalesced() {
     let harness = with_texts().await;
     let mut app = App::new(&harness);

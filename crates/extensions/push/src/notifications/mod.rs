@@ -54,7 +54,7 @@ impl Notifications {
     /// Applies the rate limits on notifications triggered by strangers (non-contacts). Returns `false` if the alert
     /// must not wake the device.
     fn admit(&self, cx: &Context, account: &Account, device: &PushRegistration, alert: &Alert) -> bool {
-        if !alert.trust.is_stranger() {
+        if !alert.trust.is_stranger() && !is_gateway_stranger(cx, account, &alert.author) {
             return true;
         }
         // Reserve half of the task capacity for messages from other senders.
@@ -178,6 +178,16 @@ impl router::Push for Notifications {
             }
         }
     }
+}
+
+/// Returns whether `author` is one of a gateway's addresses that the user does not know. The gateway itself is trusted, but
+/// anyone on the network behind it can write from a new address.
+fn is_gateway_stranger(cx: &Context, account: &Account, author: &Jid) -> bool {
+    let policy = cx.trust_policy();
+    author.local().is_some()
+        && policy.is_component(author)
+        && !policy.is_allowlisted(author)
+        && !account.has_contact(author.bare_str())
 }
 
 /// Returns whether `jid` is acceptable as a push service.

@@ -19,8 +19,11 @@ pub(crate) const STRANGER_NOTIFICATIONS: Limit = Limit {
     subject: "Push notifications triggered by strangers, per device",
     unit: Unit::Count,
     bounds: &[
-        ("all local strangers", Bound::Rate(TOTAL_LOCAL_RATE)),
-        ("local stranger", Bound::Rate(PER_LOCAL_SENDER_RATE)),
+        ("all local strangers, or all gateways", Bound::Rate(TOTAL_LOCAL_RATE)),
+        (
+            "local stranger, or non-contacts behind one gateway",
+            Bound::Rate(PER_LOCAL_SENDER_RATE),
+        ),
         (
             "all remote strangers, or all new accounts",
             Bound::Rate(TOTAL_REMOTE_RATE),
