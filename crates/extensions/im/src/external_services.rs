@@ -70,12 +70,12 @@ impl Feature for ExternalServices {
             return Err(Condition::Forbidden.into());
         };
 
-        let is_guest = sender.account.is_guest();
+        let hides_relays = sender.account.is_guest() && !settings.allows_guests;
         let query = &request.payload;
         let credentials = credentials(settings, &sender.account);
         match query.name.as_str() {
-            "services" => Ok(Some(services(settings, credentials.as_ref(), query, is_guest))),
-            _ if is_guest => Err(StanzaError::with_text(
+            "services" => Ok(Some(services(settings, credentials.as_ref(), query, hides_relays))),
+            _ if hides_relays => Err(StanzaError::with_text(
                 Condition::Forbidden,
                 "guests may not use TURN relays",
             )),
@@ -99,19 +99,19 @@ fn credentials(settings: &ExternalServiceSettings, account: &Account) -> Option<
     ))
 }
 
-/// Lists all services (§3.1) or those of the requested type (§3.2). Relays are hidden from guests, since anyone can log
-/// in as one.
+/// Lists all services (§3.1) or those of the requested type (§3.2). Relays are hidden from guests by default, since anyone
+/// can log in as one.
 fn services(
     settings: &ExternalServiceSettings,
     credentials: Option<&Credentials>,
     request: &Element,
-    is_guest: bool,
+    hides_relays: bool,
 ) -> Element {
     let requested = request.get("type");
     let servers = settings
         .servers
         .iter()
-        .filter(|server| !(is_guest && server.is_relay()));
+        .filter(|server| !(hides_relays && server.is_relay()));
     let found = servers.filter(|server| requested.is_none_or(|requested| requested == server.kind.as_str()));
     Element::new("services", &request.ns)
         .maybe_attr("type", requested)

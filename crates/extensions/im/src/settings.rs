@@ -373,6 +373,11 @@ pub struct ExternalServiceSettings {
     #[effects(none)]
     #[default(Duration::from_secs(86_400))]
     pub credentials_lifetime: Duration,
+    /// Video conferences such as Jitsi Meet need this for their guests. Anyone who can log in as a guest can then relay
+    /// traffic through the TURN servers.
+    #[property("external_services.guests", "Give guests TURN credentials")]
+    #[effects(PersistentAccess)]
+    pub allows_guests: bool,
 }
 
 /// URLs where clients can find outage information.

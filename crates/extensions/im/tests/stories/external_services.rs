@@ -162,6 +162,19 @@ async fn service_is_unavailable_without_configured_servers() {
 }
 
 #[tokio::test]
+async fn guests_get_relays_if_allowed() {
+    let harness = harness(Some("north")).await;
+    let mut settings = Settings::clone(&harness.settings.load());
+    settings.external_services.allows_guests = true;
+    harness.settings.store(settings.into());
+    let mut guest = harness.guest("guest@localhost/web").await;
+    assert!(query(&mut guest, SERVICES).await.to_xml().contains("password="));
+    let credentials =
+        "<credentials xmlns='urn:xmpp:extdisco:2'><service type='turn' host='calls.example.org'/></credentials>";
+    assert!(query(&mut guest, credentials).await.to_xml().contains("password="));
+}
+
+#[tokio::test]
 async fn guests_get_no_relays() {
     let harness = harness(Some("north")).await;
     let mut guest = harness.guest("guest@localhost/web").await;
