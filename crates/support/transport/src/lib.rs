@@ -31,17 +31,17 @@ pub use io::Io;
 pub use listener::{AcceptedConnection, BindError, Listener, bind_unlimited};
 pub use network::{Network, NetworkError, client_network};
 pub use plain::PlainStream;
-pub use public_address::is_public;
+pub use public_address::{is_global, is_public};
 pub use public_url::PublicUrl;
 pub use settings::{ConnectionLimits, ListenerSettings, TlsSettings, TlsVersion};
 pub use socket::{ListenSocket, Socket};
 pub use tls::{
     CertificateAndKey, CertificateDetails, CertificateDirectory, CertificateError, CertificateFiles, CertificateInfo,
-    CertificateSubject, Certificates, ChainError, ChannelBindings, ClientCertificate, InvalidCertificatePolicy,
-    KeyKind, RevocationListDetails, RevocationLists, SUBMITTED_KEY, SigningRequest, TlsClient, TlsClientConnection,
-    TlsClientStream, TlsError, TlsInfo, TlsServer, TlsStream, TlsTarget, TrustAnchors, TrustStatus, Verdict,
-    check_chain, extract_certificates, extract_key, parse_pair, read_chain, tls_client_config, tls_server_config,
-    trust_status,
+    CertificateSubject, Certificates, ChainError, ChannelBindings, ClientCertificate, HandshakeFailure,
+    InvalidCertificatePolicy, KeyKind, RevocationListDetails, RevocationLists, SUBMITTED_KEY, SigningRequest,
+    TlsClient, TlsClientConnection, TlsClientStream, TlsError, TlsInfo, TlsServer, TlsStream, TlsTarget, TrustAnchors,
+    TrustStatus, Verdict, check_chain, extract_certificates, extract_key, parse_pair, read_chain, tls_client_config,
+    tls_server_config, trust_status,
 };
 pub use unsent_bytes::limit_unsent_bytes;
 pub use virtual_network::{

@@ -6,12 +6,16 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, UdpSocket};
 /// Returns whether `ip` could belong to another machine on the public internet (RFC 6890).
 #[must_use]
 pub fn is_public(ip: IpAddr) -> bool {
-    let ip = ip.to_canonical();
-    let is_global = match ip {
+    is_global(ip) && !is_local(ip.to_canonical())
+}
+
+/// Returns whether `ip` is routable on the internet. Unlike [`is_public`], this makes no system call.
+#[must_use]
+pub fn is_global(ip: IpAddr) -> bool {
+    match ip.to_canonical() {
         IpAddr::V4(ip) => is_global_v4(ip),
         IpAddr::V6(ip) => is_global_v6(ip),
-    };
-    is_global && !is_local(ip)
+    }
 }
 
 fn is_global_v4(ip: Ipv4Addr) -> bool {

@@ -94,6 +94,7 @@ impl AcceptLoop {
         let stop = self.stop.clone();
         let handler = Arc::clone(&self.handler);
         let limiter = Arc::clone(&self.listener.limiter);
+        let observer = self.listener.observer.clone();
         let header_timeout = self.listener.settings.proxy_timeout;
         tokio::spawn(stop.run_until_cancelled_owned(async move {
             let balancer = connection.peer;
@@ -112,6 +113,7 @@ impl AcceptLoop {
             };
             if let Err((peer, rejection)) = admitted {
                 limiter.record_rejection(peer.ip(), rejection, Instant::now().into_std());
+                observer.0(peer.ip(), rejection);
             }
         }));
     }
@@ -120,6 +122,7 @@ impl AcceptLoop {
         self.listener
             .limiter
             .record_rejection(peer.ip(), rejection, Instant::now().into_std());
+        self.listener.observer.0(peer.ip(), rejection);
     }
 
     async fn on_error(&mut self, error: &io::Error) {

@@ -3,9 +3,9 @@
 mod accept;
 mod proxy;
 
-use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
+use std::{fmt, io};
 
 use socket2::{Domain, Protocol, SockRef, Type};
 use tokio_util::sync::CancellationToken;
@@ -64,6 +64,17 @@ pub struct Listener {
     settings: Arc<ListenerSettings>,
     limiter: Arc<ConnectionLimiter>,
     format_rejection: Option<RejectionFormatter>,
+    observer: RejectionObserver,
+}
+
+/// Is told about every rejected connection.
+#[derive(Clone)]
+struct RejectionObserver(Arc<dyn Fn(IpAddr, ConnectionRejection) + Send + Sync>);
+
+impl fmt::Debug for RejectionObserver {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("RejectionObserver")
+    }
 }
 
 /// Renders a rejection as an error message in the listener's protocol.
@@ -94,6 +105,7 @@ impl Listener {
             settings: Arc::new(settings),
             limiter,
             format_rejection: None,
+            observer: RejectionObserver(Arc::new(|_, _| {})),
         })
     }
 
@@ -116,6 +128,16 @@ impl Listener {
     #[must_use]
     pub fn with_rejection_message(mut self, format_rejection: fn(ConnectionRejection) -> String) -> Self {
         self.format_rejection = Some(format_rejection);
+        self
+    }
+
+    /// Calls `observer` for each rejected connection. It must return quickly because it runs in the accept loop.
+    #[must_use]
+    pub fn with_rejection_observer(
+        mut self,
+        observer: impl Fn(IpAddr, ConnectionRejection) + Send + Sync + 'static,
+    ) -> Self {
+        self.observer = RejectionObserver(Arc::new(observer));
         self
     }
 

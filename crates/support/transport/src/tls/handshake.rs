@@ -55,9 +55,11 @@ impl Handshake {
             if !self.stream.session().is_handshaking() {
                 return Poll::Ready(Ok(()));
             }
-            match ready!(self.poll_step(cx))? {
-                0 => return Poll::Ready(Err(TlsError::HungUp)),
-                read => self.received_bytes += read,
+            match ready!(self.poll_step(cx)) {
+                Ok(0) | Err(TlsError::HungUp) if self.received_bytes == 0 => return Poll::Ready(Err(TlsError::NoData)),
+                Ok(0) => return Poll::Ready(Err(TlsError::HungUp)),
+                Ok(read) => self.received_bytes += read,
+                Err(error) => return Poll::Ready(Err(error)),
             }
             if self.received_bytes > MAX_HANDSHAKE_BYTES {
                 return Poll::Ready(Err(TlsError::TooLarge));

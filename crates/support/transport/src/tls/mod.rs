@@ -41,7 +41,7 @@ pub use directory::{
 pub use generate::{CertificateSubject, KeyKind};
 pub use revocation::RevocationLists;
 pub use revocation_details::RevocationListDetails;
-pub use server::{TlsError, TlsServer};
+pub use server::{HandshakeFailure, TlsError, TlsServer};
 pub use stream::TlsStream;
 pub use tls_info::{ChannelBindings, TlsInfo};
 pub use trust::TrustAnchors;

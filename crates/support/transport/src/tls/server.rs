@@ -25,6 +25,9 @@ pub enum TlsError {
     /// The handshake took longer than [`TlsSettings::handshake_timeout`].
     #[error("the TLS handshake timed out")]
     Timeout,
+    /// The client closed the connection without sending anything, as health checks do.
+    #[error("the remote end closed the connection before the TLS handshake")]
+    NoData,
     /// The remote end closed the connection.
     #[error("the remote end closed the connection during the TLS handshake")]
     HungUp,
@@ -46,11 +49,49 @@ pub enum TlsError {
     AlreadyEncrypted,
 }
 
+/// What a [`TlsError`] says about the client.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum HandshakeFailure {
+    /// It sent nothing.
+    NoData,
+    /// It speaks another protocol.
+    NotTls,
+    /// It has no version or cipher suite in common with the server, or violated the protocol.
+    Incompatible,
+    /// It sent an alert or disconnected, which is how clients reject a certificate.
+    Aborted,
+    /// It was too slow.
+    Timeout,
+}
+
 impl TlsError {
+    /// Classifies the failure of an incoming handshake.
+    #[must_use]
+    pub fn cause(&self) -> HandshakeFailure {
+        use rustls::{AlertDescription as Alert, Error, InvalidMessage};
+        match self {
+            Self::NoData => HandshakeFailure::NoData,
+            Self::Timeout => HandshakeFailure::Timeout,
+            Self::Protocol(Error::InvalidMessage(
+                InvalidMessage::InvalidContentType | InvalidMessage::UnknownProtocolVersion,
+            ))
+            | Self::Pipelined
+            | Self::AlreadyEncrypted => HandshakeFailure::NotTls,
+            Self::Protocol(Error::AlertReceived(Alert::ProtocolVersion | Alert::InsufficientSecurity)) => {
+                HandshakeFailure::Incompatible
+            }
+            // A TLS 1.3 client that rejects the certificate may send its alert before it has switched keys.
+            Self::Protocol(Error::AlertReceived(_) | Error::DecryptError) | Self::HungUp | Self::Socket(_) => {
+                HandshakeFailure::Aborted
+            }
+            Self::Protocol(_) | Self::TooLarge => HandshakeFailure::Incompatible,
+        }
+    }
+
     fn label(&self) -> &'static str {
         match self {
             Self::Timeout => "deadline",
-            Self::HungUp => "hung_up",
+            Self::NoData | Self::HungUp => "hung_up",
             Self::TooLarge => "too_large",
             Self::Protocol(_) => "protocol",
             Self::Socket(_) => "socket",

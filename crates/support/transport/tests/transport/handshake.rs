@@ -260,8 +260,14 @@ async fn slow_hello_times_out() {
 }
 
 #[tokio::test]
-async fn disconnect_during_handshake_reports_hung_up() {
+async fn disconnect_before_and_during_handshake_are_distinguished() {
     let (client, socket) = socket_pair().await;
+    drop(client);
+    let outcome = with_timeout(server().accept(socket)).await;
+    assert!(matches!(outcome, Err(TlsError::NoData)), "{outcome:?}");
+
+    let (mut client, socket) = socket_pair().await;
+    client.write_all(&[0x16, 3, 1]).await.unwrap();
     drop(client);
     let outcome = with_timeout(server().accept(socket)).await;
     assert!(matches!(outcome, Err(TlsError::HungUp)), "{outcome:?}");

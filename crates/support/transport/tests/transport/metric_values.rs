@@ -127,7 +127,7 @@ async fn generate_traffic(values: &Values) {
     client().connect_to(&server()).await;
     let (client, socket) = socket_pair().await;
     drop(client);
-    assert!(matches!(server().accept(socket).await, Err(TlsError::HungUp)));
+    assert!(matches!(server().accept(socket).await, Err(TlsError::NoData)));
     let (mut client, socket) = socket_pair().await;
     client.write_all(b"GET / HTTP/1.1\r\n").await.unwrap();
     assert!(server().accept(socket).await.is_err());
