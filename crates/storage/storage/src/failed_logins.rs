@@ -5,12 +5,11 @@
 
 use std::time::Duration;
 
-use i18n::{Text, Translatable, text};
 use jiff::Timestamp;
 
 use crate::clock::TimeSlots;
 use crate::db::{Db, Row, Sql, args};
-use crate::{AccountId, HostId, StorageError};
+use crate::{AccountId, HostId, LoginFailure, StorageError};
 
 /// The time slots into which failures are aggregated.
 const SLOTS: TimeSlots = TimeSlots(Duration::from_mins(10));
@@ -28,38 +27,6 @@ pub struct FailedLogin {
     pub address: String,
     /// Name of the client's software, if known.
     pub client: Option<String>,
-}
-
-/// The reason a login failed.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum LoginFailure {
-    /// The password was wrong.
-    WrongPassword,
-    /// The account does not exist. This reason is logged but never stored.
-    NoAccount,
-    /// The account has no SCRAM keys for the requested SASL mechanism, because its password was imported from a server
-    /// that used different mechanisms.
-    NoKey,
-    /// The account has no password.
-    NoPassword,
-    /// The account was locked.
-    Locked,
-    /// The password was correct, but an administrator has not approved the registration yet.
-    NotApproved,
-    /// The client used a mechanism that was not offered.
-    UnsupportedMechanism,
-    /// There were too many failed logins from the client's IP address.
-    Blocked,
-    /// The account no longer exists in its authentication backend.
-    NotInBackend,
-    /// The account is disabled in its authentication backend.
-    DisabledInBackend,
-    /// The authentication backend did not respond.
-    BackendUnavailable,
-    /// A token from an external issuer was invalid.
-    BadToken,
-    /// An unrecognized reason written by a newer version.
-    Unknown,
 }
 
 /// Storage handle for failed logins.
@@ -152,64 +119,9 @@ impl FailedLogin {
     fn read(row: &Row) -> Result<Self, StorageError> {
         Ok(Self {
             at: row.time(0)?,
-            reason: LoginFailure::parse(&row.text(1)?),
+            reason: LoginFailure::from_name(&row.text(1)?).unwrap_or(LoginFailure::Unknown),
             address: row.text(2)?,
             client: row.maybe_text(3)?,
         })
     }
 }
-
-impl LoginFailure {
-    const NAMES: [(Self, &'static str); 12] = [
-        (Self::WrongPassword, "wrong-password"),
-        (Self::NoAccount, "no-account"),
-        (Self::NoKey, "no-key"),
-        (Self::NoPassword, "no-password"),
-        (Self::Locked, "locked"),
-        (Self::NotApproved, "not-approved"),
-        (Self::UnsupportedMechanism, "mechanism"),
-        (Self::Blocked, "blocked"),
-        (Self::NotInBackend, "not-in-directory"),
-        (Self::DisabledInBackend, "disabled-in-directory"),
-        (Self::BackendUnavailable, "directory-unavailable"),
-        (Self::BadToken, "bad-token"),
-    ];
-
-    /// Returns the name stored in the database.
-    fn as_str(self) -> &'static str {
-        let found = Self::NAMES.iter().find(|(reason, _)| *reason == self);
-        found.map_or("unknown", |(_, name)| name)
-    }
-
-    fn parse(name: &str) -> Self {
-        let found = Self::NAMES.iter().find(|(_, stored_name)| *stored_name == name);
-        found.map_or(Self::Unknown, |(reason, _)| *reason)
-    }
-}
-
-impl Translatable for LoginFailure {
-    fn text(&self) -> Text {
-        match self {
-            Self::WrongPassword => text!("wrong password"),
-            Self::NoAccount => text!("no such account"),
-            Self::NoKey => text!("no key for this login mechanism: set the password again"),
-            Self::NoPassword => text!("the account has no password"),
-            Self::Locked => text!("the account is locked"),
-            Self::NotApproved => text!("the account is waiting for approval"),
-            Self::UnsupportedMechanism => text!("the client used a login mechanism that this server does not offer"),
-            Self::Blocked => text!("too many failed logins from this IP address"),
-            Self::NotInBackend => {
-                text!(
-                    "the account no longer exists in its authentication backend, or needs relinking: see `hearth \
-                     auth-backend show`"
-                )
-            }
-            Self::DisabledInBackend => text!("the account is disabled in its authentication backend"),
-            Self::BackendUnavailable => text!("the authentication backend did not respond"),
-            Self::BadToken => text!("the issuer's token is invalid"),
-            Self::Unknown => text!("unknown"),
-        }
-    }
-}
-
-i18n::impl_display!(LoginFailure);

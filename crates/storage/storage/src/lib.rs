@@ -74,6 +74,7 @@ mod locked_accounts;
 mod log;
 mod log_id;
 mod login_cache;
+mod login_failure;
 mod login_timeout;
 mod logins;
 mod lookalikes;
@@ -155,7 +156,7 @@ pub use devices::{Device, DeviceActivity, DeviceId, Devices};
 pub use dismissed_warnings::DismissedWarnings;
 pub use error::{Cause, StorageError};
 pub use event_log::{Backlog, EventBlock, EventRecord, Events, NewEvent};
-pub use failed_logins::{FailedLogin, FailedLogins, LoginFailure};
+pub use failed_logins::{FailedLogin, FailedLogins};
 pub use files::{
     BeginUploadOutcome, FILE_CHUNK_BYTES, FileFilter, FileLocation, FileQuota, FileQuotaCheck, FileUsage, Files,
     NewFile, StoredFile,
@@ -179,6 +180,7 @@ pub use log::{
     WriteConditions,
 };
 pub use log_id::{ClockSample, LogClock, LogId, ParseLogIdError};
+pub use login_failure::LoginFailure;
 pub use login_timeout::with_login_timeout;
 pub use logins::{Login, LoginQuery, LoginResponse, LoginWithTokens, QueryPeers};
 pub use lookalikes::skeleton;

@@ -70,6 +70,9 @@ declare! {
     C2S_SASL_FAILURES: Counter = Counter "hearth_c2s_sasl_failures_total";
     /// Client streams that failed or timed out before establishing a session.
     C2S_NEGOTIATIONS_FAILED: LabelledCounter = Counter "hearth_c2s_negotiations_failed_total" [STREAM_ERROR];
+    /// Client connections that ended without a session, and sessions that ended because of the client's error.
+    /// `hearth connection failures` explains each reason.
+    CLIENT_CONNECTIONS_FAILED: LabelledCounter = Counter "hearth_c2s_connections_failed_total" [LOGIN_FAILURE];
     /// Stream errors sent to clients.
     C2S_STREAM_ERRORS: LabelledCounter = Counter "hearth_c2s_stream_errors_total" [STREAM_ERROR];
     /// Client streams that moved from a peer to this node through resumption.
@@ -207,6 +210,7 @@ const ACCEPT_ERROR: Label = label("kind", &["descriptors", "gone", "other"]);
 const BEACON_REJECTION: Label = label("reason", &["garbage", "version", "signature"]);
 pub(super) const DIRECTION: Label = label("direction", &["in", "out"]);
 const LIMIT: Label = label("limit", &[]);
+const LOGIN_FAILURE: Label = label("reason", &[]);
 const MECHANISM: Label = label(
     "mechanism",
     &[
