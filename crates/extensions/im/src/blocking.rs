@@ -120,6 +120,10 @@ impl Feature for Blocking {
     }
 
     fn gaps_for(&self, notice: &Stanza) -> Vec<Gap> {
+        if notice.has("query", ns::PRIVACY_LISTS) {
+            // It changes nothing that is enforced, and the client's next request returns the current lists.
+            return Vec::new();
+        }
         let jids = push::item_jids(notice);
         if jids.is_empty() {
             return vec![Gap::Unknown];
@@ -152,6 +156,9 @@ impl Feature for Blocking {
     /// the change to its own sessions, and then either ends their directed presence to blocked JIDs or fetches the
     /// presence of unblocked contacts for them.
     async fn on_peer_message(&self, cx: &Context, account: &Arc<Account>, push: Stanza) {
+        if let Some(notice) = push.find("query", ns::PRIVACY_LISTS) {
+            return privacy_lists::handle_notice(cx, account, &notice.to_element());
+        }
         push_peer_change(cx, account, &push).await;
         let Some(unblocked) = push.find("unblock", ns::BLOCKING) else {
             return end_directed_presence(cx, account).await;

@@ -47,6 +47,13 @@ impl Feature for PrivateStorage {
                 "a stored element must have its own namespace",
             ));
         }
+        if elements.iter().any(|element| element.ns == ns::PRIVACY_LISTS) {
+            // The server keeps the account's privacy lists under this key.
+            return Err(StanzaError::with_text(
+                Condition::NotAcceptable,
+                "this namespace is reserved",
+            ));
+        }
         match (request.is_set(), elements.as_slice()) {
             (false, [requested]) => get(self, request, account, requested).await,
             (false, _) => Err(StanzaError::with_text(

@@ -1,7 +1,5 @@
 //! XEP-0016: Privacy Lists. Parses client requests.
 
-use std::collections::HashSet;
-
 use crate::{Condition, Element, Jid, StanzaError, ns};
 
 /// A client's request to manage its privacy lists.
@@ -39,6 +37,10 @@ pub enum StanzaKinds {
     All,
     /// Outbound presence only.
     PresenceOut,
+    /// Messages and outbound presence, but not all kinds.
+    MessagesAndPresenceOut,
+    /// Messages, but not outbound presence.
+    Messages,
     /// Any other combination.
     Other,
 }
@@ -84,11 +86,13 @@ impl PrivacyRequest {
 fn parse_rules(list: &Element) -> Result<Vec<Rule>, StanzaError> {
     let items = list.elements().filter(|item| item.is("item", ns::PRIVACY_LISTS));
     let mut rules = items.map(Rule::parse).collect::<Result<Vec<_>, _>>()?;
-    let orders: HashSet<u32> = rules.iter().map(|rule| rule.order).collect();
-    if orders.len() < rules.len() {
+    rules.sort_by_key(|rule| rule.order);
+
+    // COMPAT(Openfire clients): §2.1 requires unique values, but a tie only matters between opposite actions.
+    let is_ambiguous = |pair: &[Rule]| pair[0].order == pair[1].order && pair[0].is_deny != pair[1].is_deny;
+    if rules.windows(2).any(is_ambiguous) {
         return Err(bad_request("duplicate item order"));
     }
-    rules.sort_by_key(|rule| rule.order);
     Ok(rules)
 }
 
@@ -109,7 +113,9 @@ impl Rule {
         let stanzas = match STANZAS.map(|name| item.find(name, ns::PRIVACY_LISTS).is_some()) {
             [false, false, false, false] | [true, true, true, true] => StanzaKinds::All,
             [false, false, false, true] => StanzaKinds::PresenceOut,
-            _ => StanzaKinds::Other,
+            [true, _, _, true] => StanzaKinds::MessagesAndPresenceOut,
+            [true, _, _, false] => StanzaKinds::Messages,
+            [false, ..] => StanzaKinds::Other,
         };
         Ok(Self {
             order: order.ok_or_else(|| bad_request("missing or invalid item order"))?,
@@ -200,7 +206,7 @@ mod tests {
         };
         let tybalt = RuleTarget::Jid("tybalt@example.com".parse().unwrap());
         let rules = vec![
-            rule(3, true, tybalt, StanzaKinds::Other),
+            rule(3, true, tybalt, StanzaKinds::Messages),
             rule(5, true, RuleTarget::Contacts, StanzaKinds::All),
             rule(9, false, RuleTarget::All, StanzaKinds::All),
         ];

@@ -1,6 +1,6 @@
 //! XEP-0016: Privacy Lists, for clients that do not support the blocking command.
 
-use protocol::{Condition, Kind, PresenceType};
+use protocol::{Condition, Kind, PresenceType, ns};
 use testkit::{
     stanza_errors::next_error_condition,
     test_router::{Client, Harness},
@@ -216,26 +216,23 @@ async fn unsupported_rules_are_rejected() {
     sets_list(&mut juliet, TYBALT).await;
     juliet.skips();
     for items in [
-        "<item type='jid' value='paris@localhost' action='allow' order='1'/>",
+        "<item type='jid' value='paris@example.net' action='allow' order='1'/>\
+         <item type='jid' value='example.net' action='deny' order='2'/>",
         "<item type='jid' value='paris@localhost' action='deny' order='1'><message/></item>",
         "<item type='group' value='Enemies' action='deny' order='1'/>",
         "<item type='subscription' value='none' action='deny' order='1'/>",
         "<item action='deny' order='1'/>",
         "<item action='allow' order='1'/><item type='jid' value='paris@localhost' action='deny' order='2'/>",
     ] {
-        sets_list(&mut juliet, items).await;
-        assert_eq!(
-            next_error_condition(&mut juliet),
-            Condition::FeatureNotImplemented,
-            "{items}"
-        );
+        for name in ["blocked", "work", "invisible"] {
+            sets(&mut juliet, &format!("<list name='{name}'>{items}</list>")).await;
+            assert_eq!(
+                next_error_condition(&mut juliet),
+                Condition::FeatureNotImplemented,
+                "{name}: {items}"
+            );
+        }
     }
-    sets(&mut juliet, &format!("<list name='work'>{TYBALT}</list>")).await;
-    assert_eq!(
-        next_error_condition(&mut juliet),
-        Condition::FeatureNotImplemented,
-        "a second list"
-    );
     juliet
         .requests(GET_LIST, &result(&format!("<list name='blocked'>{TYBALT}</list>")))
         .await;
@@ -295,7 +292,163 @@ async fn probe_and_last_activity_do_not_reveal_invisible_client() {
     }
 }
 
+/// Sends a request that must succeed, and returns the names of the lists that were pushed in return.
+async fn changes(client: &mut Client, inside: &str) -> Vec<String> {
+    client.skips();
+    sets(client, inside).await;
+    pushed_lists(client)
+}
+
+fn pushed_lists(client: &mut Client) -> Vec<String> {
+    let mut names = Vec::new();
+    while let Some(stanza) = client.next_stanza() {
+        assert!(!stanza.kind.is_error(), "{}", stanza.to_xml());
+        if let Some(query) = stanza.find("query", ns::PRIVACY_LISTS) {
+            let query = query.to_element();
+            names.extend(query.elements().filter_map(|list| list.get("name")).map(str::to_owned));
+        }
+    }
+    names
+}
+
+async fn gets(client: &mut Client, inside: &str, expected: &str) {
+    client.skips();
+    let request = format!("<iq type='get' id='l'><query xmlns='jabber:iq:privacy'>{inside}</query></iq>");
+    client.requests(&request, &result(expected)).await;
+}
+
+/// Returns whether a message from `sender` reaches Juliet.
+async fn reaches(sender: &mut Client, juliet: &mut Client) -> bool {
+    juliet.skips();
+    sender
+        .sends("<message to='juliet@localhost'><body>Hello</body></message>")
+        .await;
+    juliet.next_stanza().is_some()
+}
+
+fn list(name: &str, items: &str) -> String {
+    format!("<list name='{name}'>{items}</list>")
+}
+
+/// Psi+ creates an empty list at login, and can only block once it has been told to read that list back.
+#[tokio::test]
+async fn list_that_denies_nobody_exists() {
+    let harness = Harness::open().await;
+    let mut juliet = harness.online(JULIET).await;
+    let mut tybalt = harness.online("tybalt@localhost/street").await;
+    let allow = "<item action='allow' order='100'/>";
+
+    assert_eq!(changes(&mut juliet, &list("blocked", allow)).await, ["blocked"]);
+    changes(&mut juliet, "<default name='blocked'/>").await;
+    changes(&mut juliet, "<active name='blocked'/>").await;
+    let empty = list("blocked", "<item action='allow' order='1'/>");
+    gets(&mut juliet, "<list name='blocked'/>", &empty).await;
+    assert!(reaches(&mut tybalt, &mut juliet).await);
+
+    changes(&mut juliet, &list("blocked", &format!("{TYBALT}{allow}"))).await;
+    assert!(!reaches(&mut tybalt, &mut juliet).await);
+    changes(&mut juliet, &list("blocked", allow)).await;
+    assert!(reaches(&mut tybalt, &mut juliet).await);
+
+    juliet.leaves().await;
+    let mut juliet = harness.online(JULIET).await;
+    let names = "<active name='blocked'/><default name='blocked'/><list name='blocked'/>";
+    gets(&mut juliet, "", names).await;
+}
+
+#[tokio::test]
+async fn selected_list_is_enforced_whatever_its_name() {
+    let spark = "<item type='jid' value='tybalt@localhost' action='deny' order='1'><message/><presence-out/></item>\
+                 <item action='allow' order='999999'/>";
+    let same_order = format!("{TYBALT}<item type='jid' value='paris@localhost' action='deny' order='1'/>");
+    let idle_exception = format!("<item type='jid' value='romeo@localhost' action='allow' order='0'/>{TYBALT}");
+    for selection in ["<default name='public'/>", "<active name='public'/>"] {
+        let harness = Harness::open().await;
+        let mut juliet = harness.online(JULIET).await;
+        let mut tybalt = harness.online("tybalt@localhost/street").await;
+        for items in [TYBALT, spark, &same_order, &idle_exception] {
+            changes(&mut juliet, &list("public", items)).await;
+            assert!(reaches(&mut tybalt, &mut juliet).await, "before {selection}");
+            changes(&mut juliet, selection).await;
+            assert!(!reaches(&mut tybalt, &mut juliet).await, "{selection}: {items}");
+
+            changes(&mut juliet, "<list name='public'/>").await;
+            assert!(reaches(&mut tybalt, &mut juliet).await, "after removing the list");
+            gets(&mut juliet, "", "").await;
+        }
+    }
+}
+
+#[tokio::test]
+async fn other_devices_follow_the_selected_list() {
+    let harness = Harness::open().await;
+    let mut spark = harness.online("juliet@localhost/desk").await;
+    let mut psi = harness.online(JULIET).await;
+    let mut phone = harness.online("juliet@localhost/phone").await;
+    gets(&mut psi, "", "").await;
+
+    changes(&mut spark, &list("work", "<item action='allow' order='1'/>")).await;
+    changes(&mut spark, "<default name='work'/>").await;
+    assert_eq!(pushed_lists(&mut psi), ["work"]);
+    phone
+        .sends("<iq type='set' id='b'><block xmlns='urn:xmpp:blocking'><item jid='tybalt@localhost'/></block></iq>")
+        .await;
+    assert_eq!(pushed_lists(&mut psi), ["work"]);
+    gets(&mut psi, "<list name='work'/>", &list("work", TYBALT)).await;
+    gets(
+        &mut psi,
+        "",
+        "<active name='work'/><default name='work'/><list name='work'/>",
+    )
+    .await;
+
+    changes(&mut psi, "<active/>").await;
+    gets(&mut psi, "", "<default name='work'/><list name='work'/>").await;
+}
+
+#[tokio::test]
+async fn only_changing_the_default_list_unblocks() {
+    let harness = Harness::open().await;
+    let mut juliet = harness.online(JULIET).await;
+    let mut tybalt = harness.online("tybalt@localhost/street").await;
+    juliet
+        .sends("<iq type='set' id='b'><block xmlns='urn:xmpp:blocking'><item jid='tybalt@localhost'/></block></iq>")
+        .await;
+    for name in ["first", "second"] {
+        changes(&mut juliet, &list(name, "<item action='allow' order='1'/>")).await;
+    }
+
+    // The client has never seen the entry, so its first list inherits it.
+    changes(&mut juliet, "<default name='first'/>").await;
+    assert!(!reaches(&mut tybalt, &mut juliet).await);
+    sets(&mut juliet, "<active name='second'/>").await;
+    assert_eq!(next_error_condition(&mut juliet), Condition::NotAcceptable);
+    assert!(!reaches(&mut tybalt, &mut juliet).await);
+
+    changes(&mut juliet, "<default name='second'/>").await;
+    assert!(reaches(&mut tybalt, &mut juliet).await);
+    changes(&mut juliet, "<default name='first'/>").await;
+    assert!(!reaches(&mut tybalt, &mut juliet).await);
+}
+
+#[tokio::test]
+async fn private_storage_cannot_overwrite_privacy_lists() {
+    let harness = Harness::open().await;
+    let mut juliet = harness.online(JULIET).await;
+    let forged = "<query xmlns='jabber:iq:privacy'><default name='work'/></query>";
+    juliet
+        .sends(&format!(
+            "<iq type='set' id='p'><query xmlns='jabber:iq:private'>{forged}</query></iq>"
+        ))
+        .await;
+    assert_eq!(next_error_condition(&mut juliet), Condition::NotAcceptable);
+}
+
 testkit::across_nodes![
+    list_that_denies_nobody_exists,
+    selected_list_is_enforced_whatever_its_name,
+    other_devices_follow_the_selected_list,
+    only_changing_the_default_list_unblocks,
     privacy_list_blocks_its_jids,
     pushes_use_each_clients_protocol,
     only_server_can_push_privacy_list_changes,
