@@ -285,10 +285,10 @@ pub struct VcardSettings {
     #[property("vcard.audience", "Who can see vCards")]
     #[effects(none)]
     pub audience: VcardAudience,
-    /// Includes the photo (XEP-0054).
+    /// Includes the photo (XEP-0054). To save a vCard, a client must also stay within the maximum stanza size.
     #[property("vcard.max_bytes", "Maximum size of a vCard", range = 1024..=1_048_576)]
     #[effects(none)]
-    #[default(192 * 1024)]
+    #[default(1024 * 1024)]
     pub max_bytes: usize,
 }
 

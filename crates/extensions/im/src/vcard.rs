@@ -83,21 +83,47 @@ async fn handle_own(feature: &Vcard, request: &Request) -> IqResult {
     Ok(None)
 }
 
-/// Returns another user's vCard. The error is the same whether the account does not exist, has no vCard or hides it
-/// from the sender (XEP-0054 §3.3).
+/// Returns another user's vCard. The response is the same whether the account has no vCard or hides it from the sender.
+/// For a stranger, it is also the same if the account does not exist (XEP-0054 §3.3).
 async fn handle_other(feature: &Vcard, request: &Request) -> IqResult {
-    let Some(account) = &request.account else {
-        return Err(errors::hidden_account(request));
-    };
-    let audience = feature.settings.load().vcard.audience;
-    if request.is_set() || !may_read_vcard(account, audience, request.from()) {
+    if request.is_set() {
         return Err(errors::hidden_account(request));
     }
-    let Some(card) = load(request, account).await? else {
-        return Err(errors::hidden_account(request));
+    match visible_card(feature, request).await? {
+        Some(card) => Ok(Some(card)),
+        // COMPAT(Smack, 4.0 to 4.4): `VCard.load` throws on an error, and Spark repeats the request.
+        None if gets_empty_card(request) => Ok(Some(Element::new("vCard", ns::VCARD))),
+        None => Err(errors::hidden_account(request)),
+    }
+}
+
+async fn visible_card(feature: &Vcard, request: &Request) -> IqResult {
+    let Some(account) = &request.account else {
+        return Ok(None);
     };
-    let visible = feature.pubsub.visible_vcard(request, account, card).await?;
-    visible.map(Some).ok_or_else(|| errors::hidden_account(request))
+    let audience = feature.settings.load().vcard.audience;
+    if !may_read_vcard(account, audience, request.from()) {
+        return Ok(None);
+    }
+    let Some(card) = load(request, account).await? else {
+        return Ok(None);
+    };
+    feature.pubsub.visible_vcard(request, account, card).await
+}
+
+/// Returns whether an empty vCard tells the sender nothing new. Contacts already know that the account exists, and the
+/// users of an Openfire-compatible host get one for every address on that host.
+fn gets_empty_card(request: &Request) -> bool {
+    let reader = request.from();
+    let is_contact = request.account.as_ref().is_some_and(|account| {
+        account.shares_presence_with(reader.bare_str()) || account.can_see_presence(reader.bare_str())
+    });
+    let is_same_host = request
+        .stanza
+        .to
+        .as_ref()
+        .is_some_and(|to| to.domain() == reader.domain());
+    is_contact || is_same_host && request.cx.hosts().is_openfire_compatible(reader.domain())
 }
 
 async fn load(request: &Request, account: &Account) -> IqResult {

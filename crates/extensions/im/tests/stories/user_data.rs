@@ -2,7 +2,12 @@
 
 use im::{PrivateSettings, Settings, VcardAudience, VcardSettings};
 use protocol::Condition;
-use testkit::{stanza_errors::send_expecting_error, test_router::Harness};
+use storage::ShownTo;
+use testkit::{
+    groups::TestGroup,
+    stanza_errors::send_expecting_error,
+    test_router::{Harness, jid},
+};
 
 const ROMEO: &str = "romeo@localhost/orchard";
 const CARD: &str = "<vCard xmlns='vcard-temp'><FN>Romeo &amp; co</FN><N><FAMILY>Montague</FAMILY></N></vCard>";
@@ -55,6 +60,72 @@ async fn oversized_vcard_is_rejected_and_old_one_kept() {
             &result(CARD, ""),
         )
         .await;
+}
+
+#[tokio::test]
+async fn only_contacts_get_empty_vcard() {
+    for audience in [VcardAudience::Everybody, VcardAudience::Contacts] {
+        let mut settings = Settings::default();
+        settings.vcard.audience = audience;
+        let harness = Harness::with_settings(settings).await;
+        harness.make_contacts("romeo@localhost", "juliet@localhost").await;
+        harness.account("nurse@localhost").await;
+        harness.account("paris@localhost").await;
+        let group = TestGroup::create(&harness.router, "localhost", "Staff", ShownTo::Members, &[]).await;
+        group.add(&[&jid("romeo@localhost"), &jid("nurse@localhost")]).await;
+        let refreshed = harness.router.refresh_shared_groups().await;
+        refreshed.expect("database call should succeed");
+        let mut romeo = harness.client(ROMEO).await;
+        // A subscription request does not make him a contact.
+        romeo.sends("<presence type='subscribe' to='paris@localhost'/>").await;
+        romeo.skips();
+
+        let get = |to: &str| format!("<iq type='get' id='q' to='{to}'><vCard xmlns='vcard-temp'/></iq>");
+        for contact in ["juliet@localhost", "nurse@localhost"] {
+            let empty = result("<vCard xmlns='vcard-temp'/>", &format!("from='{contact}'"));
+            romeo.requests(&get(contact), &empty).await;
+        }
+        for stranger in ["paris@localhost", "nobody@localhost"] {
+            let condition = send_expecting_error(&mut romeo, &get(stranger)).await;
+            assert_eq!(condition, Condition::ServiceUnavailable, "{stranger}");
+        }
+    }
+}
+
+fn card_with_photo(bytes: usize) -> String {
+    let photo = "AAAA".repeat(bytes / 3);
+    format!("<vCard xmlns='vcard-temp'><PHOTO><TYPE>image/png</TYPE><BINVAL>{photo}</BINVAL></PHOTO></vCard>")
+}
+
+#[tokio::test]
+async fn photo_that_fits_into_stanza_is_stored() {
+    let harness = Harness::open().await;
+    let mut romeo = harness.client(ROMEO).await;
+    let card = card_with_photo(160 * 1024);
+    let set = format!("<iq type='set' id='q'>{card}</iq>");
+    romeo.requests(&set, &result("", "")).await;
+    let get = "<iq type='get' id='q'><vCard xmlns='vcard-temp'/></iq>";
+    romeo.requests(get, &result(&card, "")).await;
+}
+
+#[tokio::test]
+async fn large_imported_photo_becomes_avatar() {
+    let harness = Harness::open().await;
+    let account = harness.account("romeo@localhost").await;
+    let card = card_with_photo(300 * 1024);
+    let vcards = harness.router.storage().vcards();
+    let imported = vcards.set(account.id, card.as_bytes(), usize::MAX).await;
+    imported.expect("database call should succeed");
+
+    let mut romeo = harness.client(ROMEO).await;
+    romeo
+        .sends(
+            "<iq type='get' id='a'><pubsub xmlns='http://jabber.org/protocol/pubsub'>\
+             <items node='urn:xmpp:avatar:metadata'/></pubsub></iq>",
+        )
+        .await;
+    let response = romeo.next_stanza().expect("a response").to_xml();
+    assert!(response.contains("bytes='307200'"), "{response}");
 }
 
 #[tokio::test]

@@ -168,7 +168,9 @@ pub(crate) async fn prepare(
     }
 
     let owner = Owner::account(account);
-    let ctx = engine.request_context(cx, &owner, owner_actor(account), None).await?;
+    let mut ctx = engine.request_context(cx, &owner, owner_actor(account), None).await?;
+    // The data is already stored, and an imported photo can be larger than any item that a client may publish.
+    ctx.settings.item_bytes = usize::MAX;
     // Re-read the legacy data under the lock, since another of the account's clients may have just changed it.
     let _lock = engine.lock(&owner).await;
     if data.has_only_legacy_bookmarks
