@@ -7,6 +7,7 @@
 //! To add a stage, write a function like those in [`builtin`] and register it in [`extensions`].
 
 mod compliance;
+mod legacy_clients;
 mod legacy_joins;
 
 use std::sync::Arc;
@@ -38,6 +39,7 @@ pub fn extensions(core: &Core, features: Vec<Arc<dyn Feature>>) -> Extensions {
         // This comes first so that no other stage records the stanzas sent by the server's self-test.
         Stage::new(FromClient, builtin::isolate_self_test),
         // These two rewrite the stanza, so they precede everything that checks, copies or stores it.
+        Stage::new(FromClient, legacy_clients::repair),
         Stage::new(FromClient, pubsub::sync_displayed),
         // Must precede the stages that recognize joins, so that their rules and limits apply.
         Stage::new(FromClient, legacy_joins::mark),

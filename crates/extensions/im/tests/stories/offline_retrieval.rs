@@ -186,6 +186,26 @@ async fn client_purges_all_messages() {
     assert_eq!(usage.rows, 0);
 }
 
+/// Smack 3.2 and 4.0 delete messages in an IQ get.
+#[tokio::test]
+async fn commands_work_in_either_iq_type() {
+    for kind in ["get", "set"] {
+        let harness = with_messages(&["one", "two", "three"]).await;
+        let mut juliet = harness.client(JULIET).await;
+        let (node, _) = headers_response(&mut juliet).await.remove(0);
+
+        send_command(&mut juliet, kind, &format!("<item action='view' node='{node}'/>")).await;
+        assert_eq!(messages(&mut juliet), ["one"], "{kind}");
+        send_command(&mut juliet, kind, &format!("<item action='remove' node='{node}'/>")).await;
+        juliet.receives(&empty_result());
+        send_command(&mut juliet, kind, "<fetch/>").await;
+        assert_eq!(messages(&mut juliet), ["two", "three"], "{kind}");
+        send_command(&mut juliet, kind, "<purge/>").await;
+        juliet.receives(&empty_result());
+        juliet.requests(GET_COUNT, &count_result(0)).await;
+    }
+}
+
 #[tokio::test]
 async fn messages_from_blocked_senders_are_not_listed() {
     let harness = with_messages(&["from a friend"]).await;
