@@ -41,17 +41,15 @@ impl UploadService {
         match (payload.name(), payload.ns()) {
             ("query", ns::DISCO_INFO) if is_get => Ok(self.info()),
             ("query", ns::DISCO_ITEMS) if is_get => Ok(Items::default().to_element()),
-            ("request", ns::HTTP_UPLOAD) if is_get => {
-                let session = uploader(flow)?;
-                self.issue_slot(cx, session, &http_upload::Request::parse(&payload.to_element())?)
-                    .await
+            _ if is_get && http_upload::is_request(payload) => {
+                self.issue_slot(cx, uploader(flow)?, &payload.to_element()).await
             }
             _ => Err(Condition::ServiceUnavailable.into()),
         }
     }
 
     fn info(&self) -> Element {
-        let features = [ns::DISCO_INFO, ns::DISCO_ITEMS, ns::HTTP_UPLOAD];
+        let features = [ns::DISCO_INFO, ns::DISCO_ITEMS, ns::HTTP_UPLOAD, ns::LEGACY_HTTP_UPLOAD];
         let info = Info {
             node: None,
             identities: vec![Identity::new("store", "file", NAME)],
@@ -61,12 +59,8 @@ impl UploadService {
         info.to_element()
     }
 
-    async fn issue_slot(
-        &self,
-        cx: &Context,
-        session: &Session,
-        request: &http_upload::Request,
-    ) -> Result<Element, StanzaError> {
+    async fn issue_slot(&self, cx: &Context, session: &Session, payload: &Element) -> Result<Element, StanzaError> {
+        let request = http_upload::Request::parse(payload)?;
         session.add_cost(SLOT_COST);
         let slot_request = SlotRequest {
             account: session.account.id,
@@ -86,6 +80,10 @@ impl UploadService {
             .new_accounts
             .charge_upload(&session.account, request.size)
             .await?;
+
+        if payload.ns == ns::LEGACY_HTTP_UPLOAD {
+            return Ok(http_upload::legacy_slot(&slot.put, &slot.get));
+        }
         Ok(http_upload::slot(&slot.put, &slot.get))
     }
 }

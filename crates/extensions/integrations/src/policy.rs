@@ -415,7 +415,9 @@ fn classify_action(router: &Router, view: &StanzaView<'_>, to: &Jid) -> Option<A
         }
         Kind::Presence(PresenceType::Available) if stanza.has("x", ns::MUC) => Some(Action::RoomJoin),
         Kind::Iq(IqType::Set) if stanza.children.iter().any(is_offer) => Some(Action::Message),
-        Kind::Iq(IqType::Get) if stanza.has("request", ns::HTTP_UPLOAD) && router.services().is_local(to.domain()) => {
+        Kind::Iq(IqType::Get)
+            if stanza.children.iter().any(http_upload::is_request) && router.services().is_local(to.domain()) =>
+        {
             Some(Action::Upload)
         }
         _ => None,
@@ -467,8 +469,8 @@ fn searchable_texts<'v>(action: Action, view: &'v StanzaView<'_>) -> Cow<'v, [St
 }
 
 fn parse_upload(stanza: &Stanza) -> Option<HookFile> {
-    let request = stanza.find("request", ns::HTTP_UPLOAD)?.to_element();
-    let request = http_upload::Request::parse(&request).ok()?;
+    let request = stanza.children.iter().find(|child| http_upload::is_request(child))?;
+    let request = http_upload::Request::parse(&request.to_element()).ok()?;
     Some(HookFile {
         name: request.filename,
         media_type: request.content_type,

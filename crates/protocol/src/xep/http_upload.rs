@@ -6,7 +6,7 @@ use super::{
     data_forms::{Field, FieldKind, Form, FormKind},
     datetime,
 };
-use crate::{Condition, Element, StanzaError, ns};
+use crate::{Child, Condition, Element, StanzaError, ns};
 
 /// A request for an upload slot (§4).
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -19,19 +19,30 @@ pub struct Request {
     pub content_type: String,
 }
 
+/// Returns whether `payload` is a slot request in either namespace.
+#[must_use]
+pub fn is_request(payload: &Child) -> bool {
+    payload.is("request", ns::HTTP_UPLOAD) || payload.is("request", ns::LEGACY_HTTP_UPLOAD)
+}
+
 impl Request {
     /// Parses the payload of an IQ.
     ///
     /// # Errors
     /// Returns `bad-request` if the file name or size is missing or invalid.
     pub fn parse(request: &Element) -> Result<Self, StanzaError> {
-        let filename = request.get("filename").filter(|name| !name.is_empty());
-        let size = request.get("size").and_then(|size| size.parse().ok());
+        // COMPAT(XMPPFramework, Smack 4.2): before version 0.3, the XEP used child elements instead of attributes.
+        let field = |name: &str| match request.find(name, ns::LEGACY_HTTP_UPLOAD) {
+            Some(child) => Some(child.own_text().trim().to_owned()),
+            None => request.get(name).map(str::to_owned),
+        };
+        let filename = field("filename").filter(|name| !name.is_empty());
+        let size = field("size").and_then(|size| size.parse().ok());
         match (filename, size) {
             (Some(filename), Some(size @ 1..)) => Ok(Self {
-                filename: filename.to_owned(),
+                filename,
                 size,
-                content_type: request.get("content-type").unwrap_or_default().to_owned(),
+                content_type: field("content-type").unwrap_or_default(),
             }),
             _ => Err(StanzaError::with_text(
                 Condition::BadRequest,
@@ -46,6 +57,15 @@ impl Request {
 pub fn slot(put: &str, get: &str) -> Element {
     let url_element = |name: &str, url: &str| Element::new(name, ns::HTTP_UPLOAD).attr("url", url);
     Element::new("slot", ns::HTTP_UPLOAD)
+        .child(url_element("put", put))
+        .child(url_element("get", get))
+}
+
+/// Builds the `<slot/>` response to a request in [`ns::LEGACY_HTTP_UPLOAD`].
+#[must_use]
+pub fn legacy_slot(put: &str, get: &str) -> Element {
+    let url_element = |name: &str, url: &str| Element::new(name, ns::LEGACY_HTTP_UPLOAD).text(url);
+    Element::new("slot", ns::LEGACY_HTTP_UPLOAD)
         .child(url_element("put", put))
         .child(url_element("get", get))
 }

@@ -183,6 +183,9 @@ async fn rules_apply_to_logins_names_rooms_and_uploads() -> Result<()> {
     );
     assert_contains(&join_room(&mut alice, &format!("{ROOM}/Staff")).await, "reserved");
     assert_contains(&request_slot(&mut alice, "setup.EXE").await, "reserved");
+    let legacy = "<request xmlns='urn:xmpp:http:upload'><filename>setup.exe</filename><size>5</size></request>";
+    let response = alice.send_iq("get", Some("upload.localhost"), legacy).await;
+    assert_contains(&response.to_xml(), "reserved");
     join_room(&mut alice, &format!("{ROOM}/Alice")).await;
     alice.send(format!("<presence to='{ROOM}/Staff'/>")).await;
     assert_contains(&next_error(&mut alice).await, "reserved");

@@ -47,6 +47,24 @@ async fn send_request(client: &mut Client, request: &str) -> String {
 }
 
 #[tokio::test]
+async fn legacy_request_gets_legacy_slot() {
+    let fixture = Fixture::open().await;
+    let mut romeo = fixture.harness.client(ROMEO).await;
+    let request = |size: u64| {
+        format!(
+            "<iq type='get' id='s' to='upload.localhost'><request xmlns='urn:xmpp:http:upload'>\
+             <filename>a.jpg</filename><size>{size}</size><content-type>image/jpeg</content-type></request></iq>"
+        )
+    };
+    let slot = send_request(&mut romeo, &request(5)).await;
+    for expected in ["<slot xmlns='urn:xmpp:http:upload'><put>https://", "/a.jpg</get>"] {
+        assert!(slot.contains(expected), "{expected}: {slot}");
+    }
+    let rejected = send_request(&mut romeo, &request(1 << 40)).await;
+    assert!(rejected.contains("<file-too-large "), "{rejected}");
+}
+
+#[tokio::test]
 async fn user_discovers_service_and_gets_slot() {
     let fixture = Fixture::open().await;
     let mut romeo = fixture.harness.client(ROMEO).await;
