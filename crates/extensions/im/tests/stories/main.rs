@@ -1,6 +1,7 @@
 //! Scenario tests ("stories") for individual features. Each sends stanzas and checks who receives them, and often who
 //! does *not*.
 
+mod apps;
 mod archive;
 mod blocking;
 mod carbons;
