@@ -8,6 +8,7 @@ mod errors;
 mod files;
 mod office;
 mod room_services;
+mod user_data;
 
 use std::{fs, path::Path};
 

@@ -302,7 +302,13 @@ impl Converter<'_> {
             let reason = text!("the vCard's email address is used instead of the account's");
             self.report_altered(Category::Vcards, reason, format!("{name}: {email}"));
         }
-        (is_stored || !vcard.nodes.is_empty()).then(|| RecordPart::Vcard { xml: vcard.to_xml() })
+
+        let xml = vcard.to_xml();
+        if xml.len() > protocol::stream::Limits::client().stanza_bytes {
+            let reason = text!("the vCard is imported, but its owner cannot save it until you raise c2s.stanza_bytes");
+            self.report_altered(Category::Vcards, reason, name.to_owned());
+        }
+        (is_stored || !vcard.nodes.is_empty()).then_some(RecordPart::Vcard { xml })
     }
 
     /// Adds a private XML element (XEP-0049).

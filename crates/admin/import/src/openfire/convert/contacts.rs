@@ -125,7 +125,7 @@ impl Converter<'_> {
 
     /// Converts a privacy list to blocklist entries.
     ///
-    /// Only rules in the default list that deny all stanzas can be converted. The others are reported as skipped. The
+    /// Only rules in the default list that amount to a block can be converted. The others are reported as skipped. The
     /// XML namespace of a rule is ignored.
     fn convert_privacy_list(
         &mut self,
@@ -136,8 +136,11 @@ impl Converter<'_> {
     ) {
         for rule in list.elements() {
             let value = rule.get("value").unwrap_or_default();
-            // A rule applies to every stanza if it names either no stanza kinds or all four.
-            let is_block = is_default && rule.get("action") == Some("deny") && matches!(rule.elements().count(), 0 | 4);
+            // A rule that names no stanza kinds applies to all of them.
+            // COMPAT(Spark, 3.0): "Block contact" names only messages and outbound presence.
+            let names = |kind: &str| rule.elements().any(|child| child.name == kind);
+            let is_complete = rule.elements().next().is_none() || names("message") && names("presence-out");
+            let is_block = is_default && rule.get("action") == Some("deny") && is_complete;
             let location = || format!("{} {value}", location()).trim_end().to_owned();
             match rule.get("type") {
                 Some("jid") if is_block => match self.snapshot.jids.parse(value) {
