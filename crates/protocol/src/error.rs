@@ -94,6 +94,29 @@ conditions! {
     }
 }
 
+impl Condition {
+    /// Returns the numeric error code that predates XMPP 1.0 (XEP-0086 §3).
+    #[must_use]
+    pub fn legacy_code(self) -> u16 {
+        match self {
+            Self::Gone | Self::Redirect => 302,
+            // `policy-violation` is newer than the XEP. Like the other conditions here, it blames the request.
+            Self::BadRequest | Self::JidMalformed | Self::UnexpectedRequest | Self::PolicyViolation => 400,
+            Self::NotAuthorized => 401,
+            Self::Forbidden => 403,
+            Self::ItemNotFound | Self::RecipientUnavailable | Self::RemoteServerNotFound => 404,
+            Self::NotAllowed => 405,
+            Self::NotAcceptable => 406,
+            Self::RegistrationRequired | Self::SubscriptionRequired => 407,
+            Self::Conflict => 409,
+            Self::InternalServerError | Self::ResourceConstraint | Self::UndefinedCondition => 500,
+            Self::FeatureNotImplemented => 501,
+            Self::ServiceUnavailable => 503,
+            Self::RemoteServerTimeout => 504,
+        }
+    }
+}
+
 conditions! {
     /// A defined stream error condition (RFC 6120 §4.9.3).
     StreamCondition {

@@ -252,7 +252,7 @@ impl Builder {
         if let Target::Undecided(content_ns) = self.target {
             self.target = match stanza_name(local, ns, content_ns)? {
                 Some(name) => {
-                    self.canonical.begin(name);
+                    self.canonical.begin(name, &self.limits);
                     Target::Stanza
                 }
                 None => Target::Tree,

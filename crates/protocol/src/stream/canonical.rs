@@ -62,8 +62,8 @@ pub(super) struct WrittenTag {
 
 impl CanonicalWriter {
     /// Starts a stanza of the given kind.
-    pub(super) fn begin(&mut self, name: Name) {
-        self.head.begin(name);
+    pub(super) fn begin(&mut self, name: Name, limits: &Limits) {
+        self.head.begin(name, limits.repairs_stanzas);
         self.out.reserve(INITIAL_CAPACITY);
     }
 

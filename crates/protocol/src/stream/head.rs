@@ -24,6 +24,8 @@ pub(super) struct HeaderBuilder {
     id: Option<CompactString>,
     lang: Option<CompactString>,
     has_type: bool,
+    /// See [`Limits::repairs_stanzas`](super::Limits::repairs_stanzas).
+    repairs: bool,
     /// The first validation error encountered.
     error: Option<Box<StanzaError>>,
 }
@@ -31,12 +33,13 @@ pub(super) struct HeaderBuilder {
 impl HeaderBuilder {
     pub(super) fn new(name: Name) -> Self {
         let mut head = Self::default();
-        head.begin(name);
+        head.begin(name, false);
         head
     }
 
     /// Starts a stanza of the given kind, with a default type.
-    pub(super) fn begin(&mut self, name: Name) {
+    pub(super) fn begin(&mut self, name: Name, repairs: bool) {
+        self.repairs = repairs;
         self.kind = Some(match name {
             Name::Message => Kind::Message(MessageType::Normal),
             Name::Presence => Kind::Presence(PresenceType::Available),
@@ -47,6 +50,9 @@ impl HeaderBuilder {
     /// Processes an unprefixed attribute. Unknown attributes are dropped.
     pub(super) fn set_attribute(&mut self, name: &[u8], value: &str) {
         match name {
+            // COMPAT(Openfire, 5.1): an empty address counts as absent, and a client's `from` is overwritten anyway.
+            b"to" if self.repairs && value.is_empty() => {}
+            b"from" if self.repairs => self.from = value.parse().ok(),
             b"to" => self.to = self.parse_jid("to", value),
             b"from" => self.from = self.parse_jid("from", value),
             b"id" if value.len() > MAX_ID_BYTES => self.set_error(Condition::PolicyViolation, "stanza ID is too long"),
@@ -78,6 +84,9 @@ impl HeaderBuilder {
         match &mut self.kind {
             None => {}
             Some(Kind::Message(kind)) => *kind = MessageType::parse(Some(value)),
+            // COMPAT(Openfire, 5.1): it treats every unknown type as available. Doing so for a type such as `invisible`
+            // would reveal a user who meant to hide.
+            Some(Kind::Presence(_)) if self.repairs && matches!(value, "" | "available") => {}
             Some(Kind::Presence(kind)) => match PresenceType::parse(Some(value)) {
                 Some(parsed) => *kind = parsed,
                 None => self.set_error(Condition::BadRequest, "unknown presence type"),
@@ -101,10 +110,15 @@ impl HeaderBuilder {
             if !self.has_type {
                 self.set_error(Condition::BadRequest, "IQ must have a type");
             }
+            // COMPAT(Openfire, 5.1): a request needs no ID, and children after the first are ignored (see `finish`).
+            if self.repairs && kind.is_request() {
+                self.id.get_or_insert_default();
+            }
             if self.id.is_none() {
                 self.set_error(Condition::BadRequest, "IQ must have an ID");
             }
-            if kind.is_request() && child_count != 1 {
+            let has_payload = child_count == 1 || self.repairs && child_count > 1;
+            if kind.is_request() && !has_payload {
                 self.set_error(Condition::BadRequest, "IQ request must have exactly one child");
             }
         }
@@ -112,9 +126,13 @@ impl HeaderBuilder {
     }
 
     /// Assembles a stanza from this header and `children`.
-    pub(super) fn finish(&mut self, children: Children) -> Stanza {
+    pub(super) fn finish(&mut self, mut children: Children) -> Stanza {
+        let kind = self.kind.expect("`begin` sets the stanza kind");
+        if matches!(kind, Kind::Iq(IqType::Get | IqType::Set)) {
+            children.truncate(1);
+        }
         Stanza {
-            kind: self.kind.expect("`begin` sets the stanza kind"),
+            kind,
             to: self.to.take(),
             from: self.from.take(),
             id: self.id.take(),

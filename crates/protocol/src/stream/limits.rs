@@ -34,6 +34,9 @@ pub struct Limits {
     pub namespaces: usize,
     /// Maximum length of a qualified element name, qualified attribute name or namespace URI.
     pub name_bytes: usize,
+    /// Whether to repair the unambiguous mistakes in a stanza's header that Openfire tolerates, instead of reporting
+    /// the stanza as malformed. Never set this for remote servers.
+    pub repairs_stanzas: bool,
 }
 
 impl Limits {
@@ -48,6 +51,7 @@ impl Limits {
             attributes: 32,
             namespaces: 16,
             name_bytes: 256,
+            repairs_stanzas: false,
         }
     }
 
@@ -62,6 +66,7 @@ impl Limits {
             attributes: 128,
             namespaces: 32,
             name_bytes: 1024,
+            repairs_stanzas: false,
         }
     }
 
@@ -85,6 +90,7 @@ impl Limits {
             attributes: usize::MAX,
             namespaces: usize::MAX,
             name_bytes: usize::MAX,
+            repairs_stanzas: false,
         }
     }
 

@@ -19,6 +19,7 @@ const SMALL_LIMITS: Limits = Limits {
     attributes: 4,
     namespaces: 2,
     name_bytes: 12,
+    repairs_stanzas: false,
 };
 
 /// Fuzzes the tokenizer. The first byte selects the limits and the chunk size.
