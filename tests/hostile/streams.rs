@@ -108,7 +108,7 @@ fn out_of_turn() -> Vec<Row> {
         "<presence/>",
         "<iq type='get' id='1' to='{victim}'><ping xmlns='urn:xmpp:ping'/></iq>",
         "<iq type='get' id='1'><query xmlns='jabber:iq:roster'/></iq>",
-        "<iq type='set' id='1'><query xmlns='jabber:iq:register'><username>x</username><password>y</password></query></iq>",
+        "<iq type='set' id='1'><query xmlns='jabber:iq:auth'><username>x</username><password>y</password></query></iq>",
         "<iq type='foo'/>",
         "<r xmlns='urn:xmpp:sm:3'/>",
         "<active xmlns='urn:xmpp:csi:0'/>",

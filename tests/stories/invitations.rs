@@ -1,12 +1,12 @@
 //! XEP-0445: invited users can register even when open registration is disabled.
 
-use protocol::{Element, Jid, ns};
+use protocol::{Jid, ns};
 use testkit::{
     client::Connect,
     invitations::invite,
     server::{HOST, PASSWORD, Server, Setup},
     sm_client::condition,
-    wire::{Wire, WireEvent},
+    wire::Wire,
 };
 
 fn pre_auth(token: &str) -> String {
@@ -116,14 +116,10 @@ async fn token_guessing_is_limited_and_registration_requires_token() {
         submit(&mut wire, pre_auth(&token)).await.as_deref(),
         Some("resource-constraint")
     );
-    wire.send(form("juliet")).await;
-    let error: Element = wire.element().await;
-    assert!(
-        error.find("not-authorized", ns::STREAM_ERRORS).is_some(),
-        "{}",
-        error.to_xml()
+    assert_eq!(
+        submit(&mut wire, form("juliet")).await.as_deref(),
+        Some("service-unavailable")
     );
-    assert_eq!(wire.next().await, WireEvent::Close);
 }
 
 #[tokio::test]

@@ -1,5 +1,7 @@
 //! RFC 6120 §6: SASL authentication, and what failed attempts reveal.
 
+mod legacy;
+
 use protocol::{Element, Jid, ns, sasl::payload};
 use testkit::{
     client::Connect,

@@ -251,12 +251,17 @@ async fn registration_is_closed_by_default_and_requires_tls() {
         }
         wire.send(format!("<iq type='set' id='r'>{FORM}</iq>")).await;
         let error = wire.element().await;
+        let error = error.find("error", ns::CLIENT).expect("a stanza error");
+        let expected = if is_offered {
+            "service-unavailable"
+        } else {
+            "policy-violation"
+        };
         assert!(
-            error.find("not-authorized", ns::STREAM_ERRORS).is_some(),
+            error.find(expected, ns::STANZA_ERRORS).is_some(),
             "{connect:?}: {}",
             error.to_xml()
         );
-        assert_eq!(wire.next().await, WireEvent::Close);
     }
 }
 

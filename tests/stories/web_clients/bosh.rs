@@ -3,6 +3,7 @@
 use std::{net::SocketAddr, sync::Arc};
 
 use bytes::Bytes;
+use c2s::Protection;
 use http_server::{Bosh, BoshForwarder, BoshResponse, BoxFuture, HttpSettings, MAX_BOSH_REQUEST_BYTES};
 use protocol::{Element, Jid, ns, sasl::payload, stream::tree};
 use testkit::{
@@ -372,7 +373,7 @@ impl BoshForwarder for FirstNode {
         1
     }
 
-    fn forward(&self, _node: u64, _body: Bytes, _is_encrypted: bool) -> BoxFuture<'_, Option<BoshResponse>> {
+    fn forward(&self, _node: u64, _body: Bytes, _protection: Protection) -> BoxFuture<'_, Option<BoshResponse>> {
         unreachable!("node 1 owns every session")
     }
 }
@@ -382,10 +383,10 @@ impl BoshForwarder for SecondNode {
         2
     }
 
-    fn forward(&self, node: u64, body: Bytes, is_encrypted: bool) -> BoxFuture<'_, Option<BoshResponse>> {
+    fn forward(&self, node: u64, body: Bytes, protection: Protection) -> BoxFuture<'_, Option<BoshResponse>> {
         Box::pin(async move {
             match node {
-                1 => Some(self.0.handle_forwarded(body, is_encrypted).await),
+                1 => Some(self.0.handle_forwarded(body, protection).await),
                 _ => None,
             }
         })

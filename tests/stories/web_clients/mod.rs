@@ -1,8 +1,10 @@
 //! Clients over HTTP: WebSocket (RFC 7395) and BOSH (XEP-0206).
 
 mod bosh;
+mod chunked;
 mod discovery;
 mod frames;
+mod plaintext;
 mod proxy;
 
 use std::{net::SocketAddr, sync::Arc};
@@ -26,7 +28,16 @@ pub(crate) fn listen(server: &Server, settings: HttpSettings) -> (SocketAddr, Ar
 }
 
 fn listen_with(server: &Server, settings: HttpSettings, tls: Option<TlsServer>) -> (SocketAddr, Arc<Bosh>) {
-    let limiter = ConnectionLimiter::new(ConnectionLimits::default());
+    listen_with_limits(server, settings, tls, ConnectionLimits::default())
+}
+
+pub(crate) fn listen_with_limits(
+    server: &Server,
+    settings: HttpSettings,
+    tls: Option<TlsServer>,
+    limits: ConnectionLimits,
+) -> (SocketAddr, Arc<Bosh>) {
+    let limiter = ConnectionLimiter::new(limits);
     let address = (std::net::Ipv4Addr::LOCALHOST, 0).into();
     let listener = Listener::bind(address, ListenerSettings::default(), limiter.clone()).expect("a free port");
     let address = listener.local_addr();

@@ -113,7 +113,7 @@ pub(crate) const TOPICS: &[Topic] = &[
         slug: "encryption",
         title: Label("Encryption"),
         description: Label("TLS requirements for client connections."),
-        prefixes: &["tls.", "c2s.tls_required"],
+        prefixes: &["tls.", "c2s.tls_required", "c2s.plaintext_networks"],
     },
     Topic {
         slug: "connections",

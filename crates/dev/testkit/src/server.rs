@@ -300,6 +300,7 @@ impl Server {
         let connection = MessageConnection::new(transport, Limits::before_authentication());
         let peer = Peer {
             address: (Ipv4Addr::LOCALHOST, 0).into(),
+            transport: c2s::ClientTransport::WebSocket,
             encryption: Encryption::Proxy,
             page_origin: None,
         };

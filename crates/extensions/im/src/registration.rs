@@ -104,7 +104,7 @@ impl Registration {
         if !self.settings.load().registration.password_change {
             return Err(Condition::NotAllowed.into());
         }
-        if !session.client.is_encrypted {
+        if !session.may_send_password() {
             return Err(StanzaError::with_text(
                 Condition::NotAuthorized,
                 "a password can only be changed over an encrypted connection",

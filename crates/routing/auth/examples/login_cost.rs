@@ -104,6 +104,9 @@ async fn measure_logins(authenticator: &Authenticator, prefix: &str) -> [Duratio
     let connection = ConnectionInfo {
         host: "example.org".to_owned(),
         encrypted: true,
+        allows_plaintext: false,
+        is_legacy_web_sasl: false,
+        notes: auth::AttemptNotes::default(),
         tls_version: Some(0x0304),
         tls_exporter: Some(EXPORTER),
         tls_server_end_point: Some(vec![9; 32]),

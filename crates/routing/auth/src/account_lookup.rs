@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
+use protocol::Jid;
 use protocol::sasl::{Failure, FailureCondition, Mechanism};
-use protocol::{Jid, jid::escaping};
 use storage::{Lock, Login, LoginFailure, StorageError, Token, with_login_timeout};
 
 use crate::authenticator::database_unavailable;
@@ -42,24 +42,20 @@ impl Exchange {
         username: &str,
         client: Option<&str>,
     ) -> Result<(AccountLookup, Vec<Token>), Failure> {
-        let host = &self.connection.host;
-        let mut jid = Jid::from_parts(Some(username), host, None);
-        if jid.is_err() && self.inner.backend_requirements(host).is_some() {
-            // Users type their backend username unescaped, for example `o'brien`.
-            let without_host = username.strip_suffix(host).and_then(|name| name.strip_suffix('@'));
-            jid = Jid::from_parts(Some(&escaping::escape(without_host.unwrap_or(username))), host, None);
-        }
-        let name = jid.as_ref().ok().and_then(Jid::local).unwrap_or(username).to_owned();
+        let jid = self.inner.account_jid(&self.connection.host, username);
+        let name = jid.as_ref().and_then(Jid::local).unwrap_or(username).to_owned();
         let target = self.inner.lockout.target(&self.connection.host, &name);
         let found = match jid {
-            Ok(jid) => {
+            Some(jid) => {
                 let is_known_address = self.is_known_address(target);
                 let found = self.find_account(&name, jid, client, is_known_address).await;
                 found.map_err(|error| database_unavailable(&error))?
             }
-            Err(_) => None,
+            None => None,
         };
         let (found, tokens) = found.unzip();
+        let account = found.as_ref().map(|found| (found.login.account, found.jid.clone()));
+        self.connection.notes.set_account(account);
         Ok((AccountLookup { name, target, found }, tokens.unwrap_or_default()))
     }
 
@@ -125,7 +121,7 @@ impl Exchange {
         if link.deprovisioned_at.is_some() && self.inner.managing_backend(&self.connection.host, link).is_none() {
             return Err(self.inactive_in_backend(lookup, LoginFailure::NotInBackend));
         }
-        if authzid.is_some_and(|authzid| !authzid_matches(authzid, &found.jid)) {
+        if authzid.is_some_and(|authzid| !self.authzid_matches(authzid, &found.jid)) {
             return Err(Failure::new(
                 FailureCondition::InvalidAuthzid,
                 "you cannot log in on behalf of another account",
@@ -150,6 +146,14 @@ impl Exchange {
             is_self_test: false,
         })
     }
+
+    /// Returns whether an authorization identity denotes the account `jid`.
+    ///
+    /// COMPAT(Smack, 3.2): RFC 6120 §6.3.8 requires a bare JID, but Smack repeats the login name, as do SASL libraries
+    /// written for email clients.
+    pub(crate) fn authzid_matches(&self, authzid: &str, jid: &Jid) -> bool {
+        self.inner.account_jid(&self.connection.host, authzid).as_ref() == Some(jid)
+    }
 }
 
 impl AuthenticatedClient {
@@ -170,9 +174,4 @@ impl AuthenticatedClient {
             is_self_test: false,
         }
     }
-}
-
-/// RFC 6120 §6.3.8: the authorization identity is a bare JID, compared after preparation.
-fn authzid_matches(authzid: &str, jid: &Jid) -> bool {
-    authzid.parse::<Jid>().is_ok_and(|authzid| authzid == *jid)
 }

@@ -6,19 +6,21 @@ use std::sync::{Arc, OnceLock};
 
 use arc_swap::{ArcSwap, ArcSwapOption};
 use base::limits::{Batcher, Budget, UNLIMITED};
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 use protocol::sasl::scram::Hash;
 use protocol::sasl::{ChannelBinding, Failure, FailureCondition, Mechanism};
-use storage::{AccountId, Clock, FailedLogin, Host, HostId, Storage, StorageError};
+use storage::{AccountId, Clock, FailedLogin, Host, HostId, LoginFailure, Storage, StorageError};
 use tokio::sync::Notify;
 
 use crate::admission::{self, AllowedNetworks, EntryPoint, charge_to_ip};
 use crate::exchange::Exchange;
+use crate::failed_connections::{AttemptNotes, FailureTable};
 use crate::failure_report;
 use crate::fake_credentials::FakeCredentials;
 use crate::guess_limits::GuessSlots;
 use crate::key_derivation::KeyDerivationPool;
 use crate::lockout::{Attempt, Guess, LimitedSource, Lockout, LoginKind, LoginSource};
+use crate::login_name::strip_host;
 use crate::rejection_delay::RejectionDelay;
 use crate::token::{TokenPepper, TokenUse};
 use crate::{
@@ -54,6 +56,7 @@ pub(crate) struct Inner {
     pub(crate) allowed_networks: ArcSwap<AllowedNetworks>,
     disabled_hosts: RwLock<HashSet<String>>,
     pub(crate) failure_reports: Batcher<(AccountId, FailedLogin)>,
+    pub(crate) failed_connections: Mutex<FailureTable>,
     pub(crate) backends: OnceLock<Arc<dyn AuthBackends>>,
     /// Applies login rules and external policy hooks.
     pub(crate) screening: OnceLock<Arc<dyn crate::Screening>>,
@@ -90,6 +93,7 @@ impl Authenticator {
             random,
             lockout: Lockout::new(secret.clone()),
             failure_reports: Batcher::new(&failure_report::QUEUED_FAILURES, failure_report::MAX_QUEUED_FAILURES),
+            failed_connections: Mutex::new(FailureTable::new()),
             backends: OnceLock::new(),
             screening: OnceLock::new(),
             rejection_delay: RejectionDelay::default(),
@@ -132,8 +136,17 @@ impl Authenticator {
 
     /// Replaces the host ID cache. A host that is deleted and re-added gets a new ID and different accounts.
     pub fn replace_hosts(&self, hosts: &[Host]) {
-        *self.inner.hosts.write() = host_ids(hosts);
+        let ids = host_ids(hosts);
+        let exists = |domain: &str| ids.contains_key(domain);
+        self.inner.failed_connections.lock().retain_hosts(exists);
+        *self.inner.hosts.write() = ids;
         *self.inner.disabled_hosts.write() = disabled_domains(hosts);
+    }
+
+    /// Returns whether `domain` is a virtual host that an administrator has disabled.
+    #[must_use]
+    pub fn is_host_disabled(&self, domain: &str) -> bool {
+        self.inner.is_disabled(domain)
     }
 
     /// Reloads the distribution of SCRAM iteration counts and salt lengths among real accounts. Challenges for
@@ -267,9 +280,16 @@ impl Authenticator {
         address: IpAddr,
         (kind, client_name): (LoginKind, &str),
     ) -> Result<AuthenticatedClient, Failure> {
+        // Forms split off the domain themselves and count wrong 2FA codes under `username`, so it must have no aliases.
+        if strip_host(username, host).is_some() {
+            return Err(Failure::not_authorized());
+        }
+
         let connection = ConnectionInfo {
             host: host.to_owned(),
             encrypted: true,
+            allows_plaintext: false,
+            is_legacy_web_sasl: false,
             tls_version: None,
             tls_exporter: None,
             tls_server_end_point: None,
@@ -278,6 +298,7 @@ impl Authenticator {
             address,
             port: 0,
             software: Some(client_name.to_owned()),
+            notes: AttemptNotes::default(),
         };
         let exchange = Exchange::new(Arc::clone(&self.inner), connection, Mechanism::Plain, Vec::new(), None);
         let message = format!("\0{username}\0{password}");
@@ -331,6 +352,9 @@ impl Authenticator {
         // An unoffered mechanism name is arbitrary client input, so it must not be used as a metric label.
         let Some(mechanism) = mechanism.parse().ok().filter(|mechanism| offered.contains(mechanism)) else {
             count_failure(FailureCondition::InvalidMechanism);
+            connection
+                .notes
+                .fail_with(LoginFailure::UnsupportedMechanism, mechanism);
             let report = self.inner.report_unoffered_mechanism(connection, mechanism, initial);
             charge_to_ip(connection.address, Box::pin(report)).await;
             return Failure::new(FailureCondition::InvalidMechanism, "this mechanism was not offered").into();
@@ -384,6 +408,7 @@ impl Inner {
         let can_bind = !connection.channel_binding_types().is_empty();
         let backends = self.backend_requirements(&connection.host);
         let requirements = backends.unwrap_or_default();
+        let may_send_password = connection.encrypted || connection.allows_plaintext;
         let is_sha_1_only = settings.scram_sha_1_hosts.contains(&connection.host);
         let has_keys = |hash| match hash {
             Hash::Sha1 => settings.scram_sha_1 || is_sha_1_only,
@@ -393,7 +418,7 @@ impl Inner {
             // A backend may need the plaintext password, which only PLAIN sends, and clients prefer SCRAM if offered.
             Mechanism::Scram { hash, plus } => !requirements.needs_plaintext && has_keys(hash) && (!plus || can_bind),
             Mechanism::External => settings.external && !certificate::accounts(connection, &settings).is_empty(),
-            Mechanism::Plain => (settings.plain || backends.is_some()) && connection.encrypted,
+            Mechanism::Plain => (settings.plain || backends.is_some()) && may_send_password,
             Mechanism::OAuthBearer => requirements.accepts_tokens && connection.encrypted,
             Mechanism::Anonymous => settings.anonymous_hosts.contains(&connection.host),
             Mechanism::HashedToken(_) => false,

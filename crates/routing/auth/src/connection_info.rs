@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use protocol::sasl::{Channel, ChannelBinding};
 
-use crate::LoginKind;
+use crate::{AttemptNotes, LoginKind};
 
 /// Describes an unauthenticated connection. Together with the settings, this determines which mechanisms are offered
 /// and accepted.
@@ -15,6 +15,10 @@ pub struct ConnectionInfo {
     pub host: String,
     /// `true` if the connection uses TLS.
     pub encrypted: bool,
+    /// `true` if the client's network may send passwords without TLS (`c2s.plaintext_networks`).
+    pub allows_plaintext: bool,
+    /// `true` for an exchange over BOSH or WebSocket that does not use SASL2.
+    pub is_legacy_web_sasl: bool,
     /// The TLS version as sent on the wire, `0x0303` or `0x0304`, for XEP-0515.
     pub tls_version: Option<u16>,
     /// Exported keying material for `tls-exporter` channel binding (RFC 9266).
@@ -31,6 +35,8 @@ pub struct ConnectionInfo {
     pub port: u16,
     /// The software name reported by the client, if any (XEP-0388 §2.4).
     pub software: Option<String>,
+    /// Receives the account and the reason for a rejection, in case the connection ends without a session.
+    pub notes: AttemptNotes,
 }
 
 /// The identities in a verified client certificate.

@@ -10,7 +10,7 @@ impl Exchange {
     pub(crate) async fn authenticate_external(&self, message: &[u8]) -> Result<AuthenticatedClient, Failure> {
         let authzid = external::parse(message)?;
         let accounts = certificate::accounts(&self.connection, &self.inner.settings.load());
-        let jid = choose_account(accounts, authzid)?;
+        let jid = self.choose_account(accounts, authzid)?;
         let username = jid.local().expect("certificate accounts always have a localpart");
         let lookup = self.look_up_account(username).await?;
         lookup.found.as_ref().ok_or(Failure::not_authorized())?;
@@ -18,24 +18,21 @@ impl Exchange {
         let found = self.reload_if_changed(&lookup, change).await?;
         self.authorize(&lookup, found, None)
     }
-}
 
-/// Selects the account named by `authzid`, or the certificate's only account if there is no `authzid`.
-fn choose_account(mut accounts: Vec<Jid>, authzid: Option<&str>) -> Result<Jid, Failure> {
-    let invalid = |text| Failure::new(FailureCondition::InvalidAuthzid, text);
-    let Some(authzid) = authzid else {
-        if accounts.len() != 1 {
-            return Err(invalid(
-                "the certificate names multiple accounts; specify which one to use",
-            ));
-        }
-        return Ok(accounts.remove(0));
-    };
-    let authzid: Jid = authzid
-        .parse()
-        .map_err(|_| invalid("the authorization identity is not a valid JID"))?;
-    accounts
-        .into_iter()
-        .find(|jid| *jid == authzid)
-        .ok_or_else(|| invalid("the certificate does not name this account"))
+    /// Selects the account named by `authzid`, or the certificate's only account if there is no `authzid`.
+    fn choose_account(&self, mut accounts: Vec<Jid>, authzid: Option<&str>) -> Result<Jid, Failure> {
+        let invalid = |text| Failure::new(FailureCondition::InvalidAuthzid, text);
+        let Some(authzid) = authzid else {
+            if accounts.len() != 1 {
+                return Err(invalid(
+                    "the certificate names multiple accounts; specify which one to use",
+                ));
+            }
+            return Ok(accounts.remove(0));
+        };
+        accounts
+            .into_iter()
+            .find(|jid| self.authzid_matches(authzid, jid))
+            .ok_or_else(|| invalid("the certificate does not name this account"))
+    }
 }

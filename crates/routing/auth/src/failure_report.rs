@@ -1,12 +1,14 @@
 //! Reports failed logins to administrators by logging them and storing each account's most recent failure.
 
 use std::collections::HashMap;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use base::limits::{Batches, Bound, Limit, Unit};
 use protocol::Jid;
 use storage::{AccountId, FailedLogin, LoginFailure};
+use tokio::runtime::Handle;
 
 use crate::ConnectionInfo;
 use crate::account_lookup::AccountLookup;
@@ -49,15 +51,30 @@ impl Inner {
         reason: LoginFailure,
     ) {
         self.log_failure(connection, name, reason);
-        let Some(account) = account else { return };
+        connection.notes.fail_reported(reason);
+        if let Some(account) = account {
+            self.store_failure(account, reason, connection.address, connection.software.clone());
+        }
+    }
+
+    /// Queues a failure to be stored as the account's most recent one.
+    pub(crate) fn store_failure(
+        self: &Arc<Self>,
+        account: AccountId,
+        reason: LoginFailure,
+        address: IpAddr,
+        client: Option<String>,
+    ) {
+        // Connections may be dropped after the runtime has shut down.
+        let Ok(runtime) = Handle::try_current() else { return };
         let login = FailedLogin {
             at: self.clock.now(),
             reason,
-            address: connection.address.to_canonical().to_string(),
-            client: connection.software.clone(),
+            address: address.to_canonical().to_string(),
+            client,
         };
         if let Some(batches) = self.failure_reports.add((account, login), 1) {
-            tokio::spawn(write_batches(Arc::clone(self), batches));
+            runtime.spawn(write_batches(Arc::clone(self), batches));
         }
     }
 

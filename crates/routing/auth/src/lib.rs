@@ -19,13 +19,13 @@
 //! - Access checks for every entry point: [`admission`]
 //! - Mechanism selection: `authenticator`
 //! - Mechanisms: `scram`, `plain`, `external`, `anonymous`, `token`, `oauth_bearer` and `self_test`
-//! - Account lookup, login caching and authorization: `account_lookup`
+//! - Account lookup, login caching and authorization: `login_name` and `account_lookup`
 //! - Brute-force protection: `lockout`, `guess_limits` and `component`
 //! - Account enumeration protection: `fake_credentials`
 //! - Authentication backends such as LDAP: `backends`
 //! - Passwords and SCRAM keys: `passwords`, `password_rules`, `device_password`, `key_derivation` and `upgrade`
 //! - Self-registration: `registration`, `invitation` and `reserved_names`
-//! - Failed login reporting: `failure_report` and `unoffered_mechanisms`
+//! - Failed login reporting: `failed_connections`, `failure_report` and `unoffered_mechanisms`
 
 mod account_lookup;
 pub mod admission;
@@ -39,12 +39,14 @@ mod device_password;
 mod error;
 mod exchange;
 mod external;
+mod failed_connections;
 mod failure_report;
 mod fake_credentials;
 mod guess_limits;
 mod invitation;
 mod key_derivation;
 mod lockout;
+mod login_name;
 mod login_policy;
 mod oauth_bearer;
 mod password_rules;
@@ -73,6 +75,10 @@ pub use connection_info::{ClientIdentity, ConnectionInfo};
 pub use device_password::DeviceSecret;
 pub use error::PasswordError;
 pub use exchange::Exchange;
+pub use failed_connections::{
+    AttemptNotes, ClientTransport, ConnectionAttempt, ConnectionStage, FailedConnection, FailureEntry, FailureSnapshot,
+    FailureTotal, Occurrences,
+};
 pub use invitation::InvitationToken;
 pub use lockout::{LimitedSource, LoginEvent, LoginKind, LoginSource, Outcome, SharedFailures, SourceFailures};
 pub use login_policy::{LoginAttempt, PolicyRejection, Screening};
@@ -80,7 +86,7 @@ pub use password_rules::PasswordRules;
 pub use random::{Random, SystemRandom};
 pub use registration::{Applicant, PreparedRegistration, RegisteredAccount, RegistrationError, RegistrationSettings};
 pub use self_test::SELF_TEST_MECHANISM;
-pub use settings::{CertificateAccount, InvalidCertificateAccount, Settings};
+pub use settings::{CertificateAccount, DowngradeProtection, InvalidCertificateAccount, Settings};
 pub use step::{AuthenticatedClient, Step};
 pub use token::{IssuedToken, PepperFuture, TokenPepper, TokenRequest, TokenUse};
 pub use upgrade::{UnknownUpgrade, Upgrade, UpgradeTask};
@@ -90,6 +96,8 @@ use protocol::xep::Xep;
 /// Limits that this crate enforces.
 pub const LIMITS: &[&base::limits::Limit] = &[
     &admission::PENDING_REQUESTS,
+    &failed_connections::ENTRIES,
+    &failed_connections::LOG_LINES,
     &failure_report::QUEUED_FAILURES,
     &guess_limits::CONCURRENT_GUESSES,
     &guess_limits::FIRST_LOGINS,

@@ -19,10 +19,8 @@ impl Exchange {
             let jid = backends.jid_from_token(host, message.token)?;
             let lookup = self.look_up_account(jid.local().unwrap_or_default()).await?;
             self.ensure_not_blocked(&lookup)?;
-            // SASL libraries written for email clients send the username without its domain as the authorization
-            // identity.
-            let authzid = message.authzid.as_deref().filter(|name| *name != lookup.name);
-            self.bearer_login(&lookup, message.token, authzid).await
+            self.bearer_login(&lookup, message.token, message.authzid.as_deref())
+                .await
         };
         match login.await {
             Ok(authenticated) => Ok(Progress::Done(Box::new(authenticated))),

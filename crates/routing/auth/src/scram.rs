@@ -13,7 +13,7 @@ use storage::{Credentials, DevicePassword, ScramKeys};
 use crate::account_lookup::AccountLookup;
 use crate::exchange::{Exchange, Progress};
 use crate::step::VerifiedKey;
-use crate::{AuthenticatedClient, random};
+use crate::{AuthenticatedClient, DowngradeProtection, random};
 
 /// Random bytes in the server nonce: 144 bits, or 24 base64 characters.
 const NONCE_BYTES: usize = 18;
@@ -139,6 +139,17 @@ impl Exchange {
 
     /// Builds the challenge attributes that protect against downgrade attacks (XEP-0474, XEP-0515).
     fn downgrade_attributes(&self, hash: Hash) -> String {
+        let is_enabled = match self.inner.settings.load().downgrade_protection {
+            // COMPAT(Strophe.js, 1.6): it aborts at any unknown attribute, although RFC 5802 §5.1 says to ignore them.
+            // Web clients have no channel binding to protect.
+            DowngradeProtection::Auto => !self.connection.is_legacy_web_sasl,
+            DowngradeProtection::Always => true,
+            DowngradeProtection::Never => false,
+        };
+        if !is_enabled {
+            return String::new();
+        }
+
         let mechanisms: Vec<_> = self.offered.iter().map(|mechanism| mechanism.as_str()).collect();
         let types: Vec<_> = self
             .connection

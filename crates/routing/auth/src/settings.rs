@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::str::FromStr;
 use std::time::Duration;
 
-use base::settings::{Check, DAY, Properties, StaticText};
+use base::settings::{Check, Choice, DAY, Properties, StaticText};
 use data_encoding::HEXLOWER;
 use protocol::Jid;
 use storage::LookalikePolicy;
@@ -45,7 +45,7 @@ pub struct Settings {
     #[property("fast.rotation_secs", "Rotate tokens after", range = 60..=365 * DAY)]
     #[default(Duration::from_hours(24))]
     pub token_rotation: Duration,
-    /// PLAIN is only ever offered over TLS. Disable it if all clients support SCRAM.
+    /// PLAIN is only offered over TLS and to c2s.plaintext_networks. Disable it if all clients support SCRAM.
     #[property("sasl.plain", "Offer PLAIN")]
     #[effects(none)]
     #[default(true)]
@@ -61,6 +61,11 @@ pub struct Settings {
     #[property("sasl.scram_sha_1_hosts", "Hosts with SCRAM-SHA-1 only", list = DOMAINS)]
     #[effects(none)]
     pub scram_sha_1_hosts: Vec<String>,
+    /// Lets clients detect an attacker who hides the stronger login mechanisms (XEP-0474). Some older clients, such as
+    /// Strophe.js 1.6, cannot log in with it.
+    #[property("sasl.downgrade_protection", "SCRAM downgrade protection")]
+    #[effects(PersistentAccess)]
+    pub downgrade_protection: DowngradeProtection,
     /// Applies to new passwords (SCRAM). More iterations make it harder to guess passwords from a stolen database, but
     /// also make each login slower.
     ///
@@ -143,6 +148,26 @@ impl Settings {
             LookalikePolicy::Allowed
         }
     }
+}
+
+/// Selects the SCRAM challenges that carry the attributes of XEP-0474 and XEP-0515.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum DowngradeProtection {
+    /// All except those sent over BOSH or WebSocket without SASL2.
+    #[default]
+    Auto,
+    /// All challenges.
+    Always,
+    /// No challenges.
+    Never,
+}
+
+impl Choice for DowngradeProtection {
+    const ALL: &[(Self, &str, StaticText)] = &[
+        (Self::Auto, "auto", StaticText("Except for web clients without SASL2")),
+        (Self::Always, "always", StaticText("For all clients")),
+        (Self::Never, "never", StaticText("For no clients")),
+    ];
 }
 
 /// A certificate-to-account mapping, written as `<hex SHA-256 fingerprint> = juliet@example.org`.

@@ -4,10 +4,11 @@
 use std::sync::Arc;
 
 use protocol::Jid;
-use storage::{LoginFailure, with_login_timeout};
+use storage::{AccountId, LoginFailure, with_login_timeout};
 
-use crate::ConnectionInfo;
+use crate::admission::charge_to_ip;
 use crate::authenticator::Inner;
+use crate::{Authenticator, ConnectionInfo};
 
 impl Inner {
     /// Reports the failed login, if the client's first message names an account.
@@ -17,18 +18,36 @@ impl Inner {
         mechanism: &str,
         initial_response: Option<&[u8]>,
     ) {
-        let name = initial_response.and_then(|message| extract_username(mechanism, message));
-        let jid = name.and_then(|name| Jid::from_parts(Some(name.as_str()), &connection.host, None).ok());
-        let Some(name) = jid.as_ref().and_then(Jid::local) else {
-            return;
-        };
-        let Ok(Some(host)) = with_login_timeout(self.host_id(&connection.host)).await else {
-            return;
-        };
-        if let Ok(found) = with_login_timeout(self.storage.accounts().find(host, name)).await {
-            let account = found.map(|account| account.id);
+        let found = self.find_named_account(connection, mechanism, initial_response).await;
+        if let Some((jid, account)) = found {
+            let name = jid.local().unwrap_or_default();
             self.report_failure(connection, name, account, LoginFailure::UnsupportedMechanism);
         }
+    }
+
+    /// Returns the JID that the client's first message names. If that account exists, also notes it and returns its ID.
+    async fn find_named_account(
+        &self,
+        connection: &ConnectionInfo,
+        mechanism: &str,
+        initial_response: Option<&[u8]>,
+    ) -> Option<(Jid, Option<AccountId>)> {
+        let name = extract_username(mechanism, initial_response?)?;
+        let jid = self.account_jid(&connection.host, &name)?;
+        let host = with_login_timeout(self.host_id(&connection.host)).await.ok()??;
+        let found = with_login_timeout(self.storage.accounts().find(host, jid.local()?)).await;
+        let account = found.ok()?.map(|account| account.id);
+        connection.notes.set_account(account.map(|id| (id, jid.clone())));
+        Some((jid, account))
+    }
+}
+
+impl Authenticator {
+    /// Notes which account a SASL request names, for a request that is rejected without starting an exchange.
+    #[crate::boxed]
+    pub async fn note_named_account(&self, connection: &ConnectionInfo, mechanism: &str, initial: Option<&[u8]>) {
+        let lookup = self.inner.find_named_account(connection, mechanism, initial);
+        charge_to_ip(connection.address, lookup).await;
     }
 }
 

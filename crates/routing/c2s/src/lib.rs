@@ -4,20 +4,24 @@
 //!
 //! - `negotiation`: the steps up to resource binding, one per file
 //! - `pending_logins`, `admission`: overload protection for logins
+//! - `failures`: recording clients that cannot connect
 //! - `session`: the event loop of a bound stream
 //! - `bound_stream`: state that outlives a connection, and session teardown
 //! - `stream_management`, `resume`, `remote_resume`: acks and resumption (XEP-0198), on this node or a peer
 //! - `hibernation`: keeping a disconnected device's session alive for days if push notifications can wake it
 //! - `client_state`: traffic reduction for inactive clients (XEP-0352)
+//! - `openfire`: quirks for hosts with Openfire compatibility
 //! - `fence`: pausing streams while this node is cut off from its cluster
 //! - `shutdown`: draining streams when the node stops
 
 mod admission;
 mod bound_stream;
 mod client_state;
+mod failures;
 mod fence;
 mod hibernation;
 mod negotiation;
+mod openfire;
 mod peer;
 mod pending_logins;
 mod remote_resume;
@@ -32,16 +36,19 @@ use std::sync::{Arc, Weak, atomic::AtomicBool};
 use arc_swap::ArcSwap;
 use auth::Authenticator;
 use base::limits::KeyedRate;
-use protocol::{StreamError, ns, stream::Limits, xep::Xep};
+use protocol::{Stanza, StanzaError, StreamError, ns, stream::Limits, xep::Xep};
 use router::{Router, Session};
 use storage::LogId;
 use stream::{Connection, SocketConnection};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use transport::{AcceptedConnection, ConnectionPermit, ConnectionRejection, Io, Listener, TlsServer};
 
-pub use peer::{Encryption, Peer};
+pub use auth::{ClientTransport, ConnectionAttempt, ConnectionStage};
+pub use failures::note_unknown_host;
+pub use peer::{Encryption, Peer, Protection};
 pub use pending_logins::PendingLogin;
 pub use settings::Settings;
+pub use storage::LoginFailure;
 
 use negotiation::Negotiation;
 use pending_logins::PendingLogins;
@@ -56,6 +63,7 @@ pub const LIMITS: &[&base::limits::Limit] = &[
 
 /// XEPs that this crate implements.
 pub const XEPS: &[Xep] = &[
+    Xep(86, "1.0"),
     Xep(198, "1.6.3"),
     Xep(352, "1.0.0"),
     Xep(368, "1.1.0"),
@@ -122,6 +130,11 @@ impl Server {
 
     /// Accepts connections until the server stops.
     pub async fn serve(self: &Arc<Self>, listener: Listener, tls_mode: TlsMode) {
+        let transport = match tls_mode {
+            TlsMode::StartTls => ClientTransport::Tcp,
+            TlsMode::DirectTls => ClientTransport::DirectTls,
+        };
+        let listener = self.record_rejections(listener, transport);
         let server = self.clone();
         let accept = move |accepted| {
             let AcceptedConnection {
@@ -130,7 +143,7 @@ impl Server {
             let connection = SocketConnection::new(Io::from(socket), ns::CLIENT, Limits::before_authentication());
             server.spawn_stream(
                 Box::new(connection),
-                Peer::unencrypted(peer),
+                Peer::unencrypted(peer, transport),
                 tls_mode,
                 Some(Arc::new(permit)),
             );
@@ -183,6 +196,7 @@ impl Server {
         login: PendingLogin,
         permit: Option<Arc<ConnectionPermit>>,
     ) {
+        let transport = peer.transport;
         // The negotiation future is much larger than the session's. Boxing it frees that memory once the stream is
         // bound.
         let negotiated = Box::pin(Negotiation::new(self.clone(), connection, peer, login).run(tls_mode)).await;
@@ -192,7 +206,7 @@ impl Server {
             {
                 permit.count_known_user();
             }
-            session::run(self, bound, connection).await;
+            session::run(self, bound, connection, transport).await;
         }
         drop(permit);
     }
@@ -248,6 +262,14 @@ fn rejection_stream(rejection: ConnectionRejection) -> String {
          <resource-constraint xmlns='{errors}'/><text xmlns='{errors}'>{rejection}; try again later</text>\
          </stream:error></stream:stream>"
     )
+}
+
+/// Counts a rejected stanza and returns its bounce, or `None` if it must not be bounced.
+fn reject(stanza: &Stanza, error: &StanzaError) -> Option<Stanza> {
+    base::metrics::STANZAS_REJECTED
+        .with(error.condition.as_str())
+        .increment();
+    stanza.bounce(error)
 }
 
 /// Closes a stream, sending `error` first if there is one.

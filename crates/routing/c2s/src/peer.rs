@@ -2,6 +2,8 @@
 
 use std::net::SocketAddr;
 
+use auth::ClientTransport;
+use serde::{Deserialize, Serialize};
 use transport::TlsInfo;
 
 /// Describes where a client connects from and how its connection is encrypted.
@@ -9,6 +11,8 @@ use transport::TlsInfo;
 pub struct Peer {
     /// Socket address of the client itself, even if it connects through a proxy.
     pub address: SocketAddr,
+    /// How the client connects.
+    pub transport: ClientTransport,
     /// Encryption between the client and this server.
     pub encryption: Encryption,
     /// Origin of the client's web page, for same-origin connections. See [`router::ClientInfo::page_origin`].
@@ -27,12 +31,24 @@ pub enum Encryption {
     Proxy,
 }
 
+/// How a connection is protected from eavesdropping, from weakest to strongest.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Protection {
+    /// Unencrypted. The client must never send a password, and can log in only if `c2s.tls_required` is disabled.
+    None,
+    /// Unencrypted, but from a network in `c2s.plaintext_networks`.
+    PlaintextNetwork,
+    /// Any [`Encryption`] other than `None`.
+    Encrypted,
+}
+
 impl Peer {
     /// Creates a `Peer` for a plaintext connection.
     #[must_use]
-    pub fn unencrypted(address: SocketAddr) -> Self {
+    pub fn unencrypted(address: SocketAddr, transport: ClientTransport) -> Self {
         Self {
             address,
+            transport,
             encryption: Encryption::None,
             page_origin: None,
         }

@@ -25,6 +25,7 @@ use std::{
     task::{Context, Poll},
 };
 
+use auth::ClientTransport;
 use base::limits::{Bound, Limit, Unit};
 use jiff::Timestamp;
 use protocol::{Element, IqType, Stanza, StreamCondition, StreamError, ns, stream::Frame};
@@ -34,7 +35,9 @@ use stream::{Connection, ConnectionError, Outbox, StreamTimers, TimerEvent, rand
 use crate::{
     Server, Settings,
     bound_stream::{BoundStream, end_session},
-    close, fence, hibernation,
+    close,
+    failures::SessionError,
+    fence, hibernation,
     resume::{self, ResumeRequest},
 };
 use postponed::{Postponed, PostponedFrames, can_be_postponed};
@@ -82,10 +85,26 @@ enum Event {
 ///
 /// A session spends almost all of its life in [`ConnectedStream::serve`], so the teardown future is boxed to keep it
 /// from inflating the task's size.
-pub(crate) async fn run(server: Arc<Server>, bound: BoundStream, connection: Box<dyn Connection>) {
+pub(crate) async fn run(
+    server: Arc<Server>,
+    bound: BoundStream,
+    connection: Box<dyn Connection>,
+    transport: ClientTransport,
+) {
     let mut stream = Box::new(ConnectedStream::new(server, bound, connection));
     let reason = stream.serve().await;
+    record_error(&stream, transport, &reason);
     Box::pin(disconnect(stream, reason)).await;
+}
+
+fn record_error(stream: &ConnectedStream, transport: ClientTransport, reason: &Disconnect) {
+    let error = match reason {
+        Disconnect::Closed(Some(error)) => SessionError::Closed(error),
+        Disconnect::LimitExceeded(error) => SessionError::LimitExceeded(error),
+        Disconnect::Closed(None) | Disconnect::Lost | Disconnect::ResumeRequested(_) | Disconnect::Fenced => return,
+    };
+    let session = &stream.bound.session;
+    stream.server.record_session_error(session, transport, error);
 }
 
 /// Closes the connection, then ends the session or waits for the client to resume the stream.

@@ -1,6 +1,6 @@
 //! Properties for client streams.
 
-use std::time::Duration;
+use std::{net::IpAddr, time::Duration};
 
 use base::{
     limits::Rate,
@@ -10,6 +10,8 @@ use protocol::stream::Limits;
 use router::ConflictPolicy;
 use stream::Timeouts;
 use transport::Network;
+
+use crate::Protection;
 
 /// Maximum number of bytes that the parser discards to get past an oversized stanza. Within this limit, the sender
 /// receives a stanza error and the stream stays open.
@@ -49,6 +51,11 @@ pub struct Settings {
     #[effects(RevealsContent, PersistentAccess)]
     #[default(true)]
     pub is_tls_required: bool,
+    /// Clients in these networks may log in and register without TLS, and may send their password in the clear (PLAIN).
+    /// Anyone who can capture their traffic can read their passwords and messages.
+    #[property("c2s.plaintext_networks", "Networks that may connect without TLS", list = Network::CHECK)]
+    #[effects(RevealsContent, PersistentAccess)]
+    pub plaintext_networks: Vec<Network>,
     /// Restricts logins to these networks, such as your company network. Leave empty to allow all networks. Open
     /// sessions are not affected.
     #[property("c2s.allowed", "Allowed client networks", list = Network::CHECK)]
@@ -135,6 +142,18 @@ pub struct Settings {
 }
 
 impl Settings {
+    /// Classifies a connection. `address` is the client's own IP address, even if it connects through a proxy.
+    #[must_use]
+    pub fn protection(&self, is_encrypted: bool, address: IpAddr) -> Protection {
+        if is_encrypted {
+            Protection::Encrypted
+        } else if self.plaintext_networks.iter().any(|network| network.contains(address)) {
+            Protection::PlaintextNetwork
+        } else {
+            Protection::None
+        }
+    }
+
     pub(crate) fn timeouts(&self) -> Timeouts {
         Timeouts {
             idle: Duration::from_secs(self.idle_timeout_secs),

@@ -33,6 +33,9 @@ use crate::{
     slow_stanzas::SlowStanzas,
 };
 use presence::UNAVAILABLE;
+
+/// Marks a session whose latest connection is unencrypted and comes from a network in `c2s.plaintext_networks`.
+const PLAINTEXT_NETWORK_FLAG: &str = "plaintext network";
 pub use rooms::{JoinState, JoinedRoom};
 pub use viewers::Viewers;
 
@@ -236,6 +239,27 @@ impl Session {
     /// Records the client that resumes the stream (XEP-0198 §5), so that logging out that device also ends the session.
     pub fn set_resumed_by(&self, client: &ClientInfo) {
         *self.resumed_by.lock() = Some(Box::new(client.clone()));
+    }
+
+    /// Describes the session's latest connection, which differs from [`client`](Self::client) after a resumption.
+    #[must_use]
+    pub fn latest_client(&self) -> ClientInfo {
+        self.resumed_by.lock().as_deref().unwrap_or(&self.client).clone()
+    }
+
+    /// Returns whether the latest connection is encrypted or comes from a network in `c2s.plaintext_networks`.
+    #[must_use]
+    pub fn may_send_password(&self) -> bool {
+        self.latest_client().is_encrypted || self.has_flag(PLAINTEXT_NETWORK_FLAG)
+    }
+
+    /// Records whether the latest connection comes from a network in `c2s.plaintext_networks`.
+    pub fn set_plaintext_network(&self, is_plaintext_network: bool) {
+        if is_plaintext_network {
+            self.set_flag(PLAINTEXT_NETWORK_FLAG);
+        } else {
+            self.clear_flag(PLAINTEXT_NETWORK_FLAG);
+        }
     }
 
     /// Returns whether the device that opened or resumed the session has since been logged out.

@@ -83,19 +83,20 @@ impl SessionInfo {
     /// Takes a snapshot of a session, without its presence details.
     pub(crate) fn from_session(session: &Session, now: Timestamp) -> Self {
         let client = &session.client;
+        let latest = session.latest_client();
         let stats = &session.stats;
         let traffic = stats.traffic();
         let idle = stats.idle_time();
         Self {
             jid: session.jid.to_string(),
             address: session.address().to_string(),
-            encrypted: client.is_encrypted,
+            encrypted: latest.is_encrypted,
             mechanism: client.mechanism.to_owned(),
             priority: session.priority(),
             bound_at: client.bound_at,
-            tls: client.tls.map(|tls| tls.version.to_owned()),
+            tls: latest.tls.map(|tls| tls.version.to_owned()),
             // rustls does not use the IANA names for TLS 1.3 cipher suites.
-            cipher: client.tls.map(|tls| tls.cipher.replacen("TLS13_", "TLS_", 1)),
+            cipher: latest.tls.map(|tls| tls.cipher.replacen("TLS13_", "TLS_", 1)),
             is_channel_bound: client.mechanism.ends_with("-PLUS"),
             acks: match stats.acks() {
                 router::AckMode::Off => AckMode::Off,

@@ -153,6 +153,9 @@ async fn attempt(portal: &SelfService, host: HostId, via: EntryPoint, name: &str
             let connection = ConnectionInfo {
                 host: HOST.to_owned(),
                 encrypted: true,
+                allows_plaintext: false,
+                is_legacy_web_sasl: false,
+                notes: auth::AttemptNotes::default(),
                 tls_version: None,
                 tls_exporter: None,
                 tls_server_end_point: None,

@@ -53,6 +53,7 @@ pub(super) const NAMES: &[(u16, &str)] = &[
     (82, "XMPP Date and Time Profiles"),
     (84, "User Avatar"),
     (85, "Chat State Notifications"),
+    (86, "Error Condition Mappings"),
     (92, "Software Version"),
     (106, "JID Escaping"),
     (107, "User Mood"),

@@ -160,10 +160,11 @@ impl Authenticator {
                 ..Subject::authenticated(&jid)
             }
         };
-        Ok(self
-            .begin_admission(EntryPoint::Xmpp, connection.address)?
-            .admit(subject, login)
-            .await?)
+        let admitted = match self.begin_admission(EntryPoint::Xmpp, connection.address) {
+            Ok(pending) => pending.admit(subject, login).await,
+            Err(denial) => Err(denial),
+        };
+        Ok(admitted.inspect_err(|denial| connection.notes.fail_admission(denial))?)
     }
 
     /// Returns whether the allowlists for `entry` include `address`, so that listeners can reject a client before

@@ -35,6 +35,8 @@ async fn check(authzid: &str, is_accepted: bool) {
 async fn own_jid_is_accepted_in_any_spelling() {
     for authzid in [
         "juliet@example.org",
+        "juliet",
+        "Juliet",
         "JULIET@example.org",
         "juliet@EXAMPLE.ORG",
         "juliet@example.org.",
@@ -53,7 +55,8 @@ async fn other_jids_are_rejected() {
         "juliet@example.net",
         "juliet@example.org/balcony",
         "juliet@example.org/",
-        "juliet",
+        "romeo",
+        "juliet@example.org@example.org",
         "example.org",
         "juliet@",
         "@example.org",

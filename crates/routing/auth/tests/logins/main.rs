@@ -7,6 +7,7 @@ mod enumeration;
 mod guessing;
 mod locked;
 mod login_cache;
+mod login_names;
 mod mechanisms;
 mod offers;
 mod office;

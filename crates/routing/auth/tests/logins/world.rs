@@ -248,6 +248,9 @@ pub(crate) fn tls() -> ConnectionInfo {
     ConnectionInfo {
         host: HOST.to_owned(),
         encrypted: true,
+        allows_plaintext: false,
+        is_legacy_web_sasl: false,
+        notes: auth::AttemptNotes::default(),
         tls_version: Some(0x0304),
         tls_exporter: Some(EXPORTER),
         tls_server_end_point: Some(END_POINT.to_vec()),

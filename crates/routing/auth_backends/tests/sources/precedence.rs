@@ -2,12 +2,27 @@
 
 use auth::{ClientIdentity, ConnectionInfo, PasswordError};
 use auth_backends::BackendConfig;
+use protocol::sasl::Mechanism;
 use storage::Role;
 
 use crate::world::{
     DISABLED, HOST, NOT_AUTHORIZED, PASSWORD, TEMPORARY_FAILURE, World, assert_contains, connection, expect, outcome,
     skip_reason,
 };
+
+#[tokio::test]
+async fn backend_is_usable_without_tls_only_from_plaintext_networks() {
+    let world = World::new().await;
+    let [_staff] = world.fakes(["staff"]);
+    for (allows_plaintext, expected) in [(false, &[][..]), (true, &[Mechanism::Plain])] {
+        let connection = ConnectionInfo {
+            encrypted: false,
+            allows_plaintext,
+            ..connection()
+        };
+        assert_eq!(world.authenticator.offered_mechanisms(&connection), expected);
+    }
+}
 
 #[tokio::test]
 async fn first_matching_backend_decides_and_alone_receives_password() {

@@ -288,6 +288,9 @@ pub(crate) fn connection() -> ConnectionInfo {
     ConnectionInfo {
         host: HOST.to_owned(),
         encrypted: true,
+        allows_plaintext: false,
+        is_legacy_web_sasl: false,
+        notes: auth::AttemptNotes::default(),
         tls_version: Some(0x0304),
         tls_exporter: None,
         tls_server_end_point: None,

@@ -10,6 +10,7 @@ use stream::{ConnectionError, random_id};
 
 use super::{LoginStep, Negotiation, Step, not_authorized};
 use crate::{
+    Protection,
     bound_stream::BoundStream,
     resume::{ResumeError, ResumedStream, resume_stream, stale_login_error, unacked_stanzas},
 };
@@ -20,11 +21,17 @@ const PIPELINING_GRACE: Duration = Duration::from_secs(1);
 impl Negotiation {
     /// Handles the first stanza of an authenticated client, which must bind a resource.
     pub(super) async fn bind(&mut self, request: &Stanza) -> Result<Step, ConnectionError> {
-        if request.kind != Kind::Iq(IqType::Set) {
-            return Err(not_authorized());
+        // COMPAT(Openfire, 5.1): it ignores the request's type, and whitespace around the resource.
+        let is_lenient = self.is_openfire_compatible();
+        let is_request = request.kind == Kind::Iq(IqType::Set) || is_lenient && request.kind == Kind::Iq(IqType::Get);
+        let (true, Some(bind)) = (is_request, request.find("bind", ns::BIND)) else {
+            return self.reject_premature(request);
+        };
+        let mut resource = bind.to_element().find("resource", ns::BIND).map(Element::own_text);
+        if is_lenient {
+            resource = resource.map(|resource| resource.trim().to_owned());
         }
-        let bind = request.find("bind", ns::BIND).ok_or_else(not_authorized)?;
-        let resource = bind.to_element().find("resource", ns::BIND).map(Element::own_text);
+
         self.user_agent.set_resource(resource.as_deref());
         match self.bind_resource(resource.as_deref(), false).await? {
             Ok(session) => {
@@ -35,7 +42,8 @@ impl Negotiation {
                 Ok(self.complete(bound))
             }
             Err(error) => {
-                self.connection().reject(request, &error);
+                self.note_bind_error(&error);
+                self.reject(request, &error);
                 Ok(Step::Continue)
             }
         }
@@ -175,7 +183,7 @@ impl Negotiation {
             Ok(resumed) => {
                 self.connection().write_element(&resumed.reply);
                 for delivery in unacked_stanzas(&resumed.bound) {
-                    self.connection().write_stanza(&delivery.stanza);
+                    self.write_stanza(&delivery.stanza);
                 }
                 Ok(self.complete(resumed.bound))
             }
@@ -209,8 +217,9 @@ impl Negotiation {
                 }
             });
         }
-        let limits = self.settings.limits;
-        self.connection().set_limits(limits);
+        let is_plaintext_network = self.protection() == Protection::PlaintextNetwork;
+        bound.session.set_plaintext_network(is_plaintext_network);
+        self.set_limits(self.settings.limits);
         self.login.set_bound();
         Step::Bound(Box::new(bound))
     }

@@ -33,7 +33,10 @@ impl Negotiation {
             .await?
         {
             Ok(session) => session,
-            Err(error) => return Ok((Element::new("failed", ns::BIND2).child(error.to_element()), None)),
+            Err(error) => {
+                self.note_bind_error(&error);
+                return Ok((Element::new("failed", ns::BIND2).child(error.to_element()), None));
+            }
         };
         if client_id.is_none_or(|id| id.len() >= MIN_RANDOM_ID_BYTES) {
             session.set_flag(router::UNGUESSABLE_RESOURCE_FLAG);

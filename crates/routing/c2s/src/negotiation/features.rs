@@ -39,7 +39,7 @@ impl Negotiation {
     }
 
     fn features_before_authentication(&self) -> Vec<Element> {
-        let is_tls_missing = self.settings.is_tls_required && !self.peer.is_encrypted();
+        let is_tls_missing = self.must_start_tls();
         let mut features = Vec::new();
         if self.can_start_tls() {
             features.push(features::starttls(is_tls_missing));

@@ -22,7 +22,7 @@ pub(super) struct VerifiedInvitation {
 impl Negotiation {
     /// Returns whether the client may present an invitation token.
     pub(super) fn accepts_invitations(&self) -> bool {
-        self.settings.accepts_invitations && self.peer.is_encrypted()
+        self.settings.accepts_invitations && self.may_send_password()
     }
 
     /// Verifies an invitation token. Expiry is checked only here, and not again when the form is submitted (§5).

@@ -3,7 +3,7 @@
 //! | Stream state | Permitted requests |
 //! |---|---|
 //! | Unencrypted, TLS required | `<starttls/>` |
-//! | Encrypted | SASL, SASL2, and registration if it is open or the client is invited |
+//! | Encrypted, or TLS optional | SASL, SASL2, and registration if it is open or the client is invited |
 //! | Authenticated | Resource binding or stream resumption |
 //!
 //! A single deadline covers the entire negotiation.
@@ -11,6 +11,7 @@
 mod bind;
 mod bind2;
 mod deadline;
+mod failure;
 mod features;
 mod header;
 mod invitation;
@@ -22,9 +23,12 @@ mod user_agent;
 
 use std::{io, sync::Arc, time::Duration};
 
-use auth::{AuthenticatedClient, admission::Grant};
-use protocol::{Condition, Element, Jid, StreamCondition, StreamError, ns, stream::Frame};
+use auth::{AuthenticatedClient, ClientTransport, ConnectionAttempt, ConnectionStage, admission::Grant};
+use protocol::{
+    Condition, Element, IqType, Jid, Kind, Stanza, StanzaError, StreamCondition, StreamError, ns, stream::Frame,
+};
 use router::{Account, NewAccountLimits};
+use storage::LoginFailure;
 use stream::{Connection, ConnectionError, stream_management::failed};
 use tokio::time::{Instant, timeout};
 use transport::client_network;
@@ -42,6 +46,9 @@ use user_agent::UserAgent;
 /// Anyone can open a stream, and responses stay in memory until the client reads them.
 const MAX_RESPONSE_BYTES: usize = 16 * 1024;
 
+/// Error text for a request that needs a session.
+const NOT_BOUND: &str = "authenticate and bind a resource first";
+
 /// A client stream that has not yet bound a resource.
 pub(crate) struct Negotiation {
     server: Arc<Server>,
@@ -54,6 +61,8 @@ pub(crate) struct Negotiation {
     /// The virtual host requested in the first stream header.
     host: Option<Jid>,
     login: PendingLogin,
+    /// Records the connection as failed, unless it gets a session.
+    attempt: ConnectionAttempt,
     authenticated: Option<Grant<AuthenticatedClient>>,
     /// The authenticated account, watched for changes that invalidate the login.
     account: Option<Arc<Account>>,
@@ -64,6 +73,7 @@ pub(crate) struct Negotiation {
     /// Orders this connection among its client's attempts to resume a stream.
     opened_at: Instant,
     sasl_failures: u32,
+    is_awaiting_sasl_response: bool,
     has_requested_form: bool,
     has_registered: bool,
     /// The invitation that the client presented in order to register.
@@ -87,6 +97,10 @@ pub(crate) enum Step {
 impl Negotiation {
     pub(crate) fn new(server: Arc<Server>, connection: Box<dyn Connection>, peer: Peer, login: PendingLogin) -> Self {
         let settings = server.settings();
+        let attempt = server.begin_connection(peer.transport, peer.address.ip());
+        if matches!(peer.transport, ClientTransport::WebSocket | ClientTransport::Bosh) {
+            attempt.advance(ConnectionStage::Stream);
+        }
         Self {
             deadline: Deadline::new(Duration::from_secs(settings.negotiation_secs)),
             settings,
@@ -96,12 +110,14 @@ impl Negotiation {
             has_sent_header: false,
             host: None,
             login,
+            attempt,
             authenticated: None,
             account: None,
             user_agent: UserAgent::default(),
             former_resource: None,
             opened_at: Instant::now(),
             sasl_failures: 0,
+            is_awaiting_sasl_response: false,
             has_requested_form: false,
             has_registered: false,
             invitation: None,
@@ -124,8 +140,14 @@ impl Negotiation {
                 return None;
             }
         };
+        if let Err(error) = &outcome {
+            self.note_failure(error);
+        }
         match outcome {
-            Ok(bound) => Some((bound, self.connection?)),
+            Ok(bound) => {
+                self.attempt.dismiss();
+                Some((bound, self.connection?))
+            }
             Err(ConnectionError::Stream(error)) => {
                 base::metrics::C2S_NEGOTIATIONS_FAILED
                     .with(error.condition.as_str())
@@ -147,6 +169,7 @@ impl Negotiation {
             let text = "login timed out";
             return StreamError::with_text(StreamCondition::ConnectionTimeout, text).into();
         }
+        self.attempt.fail(self.timeout_reason());
         base::metrics::C2S_NEGOTIATIONS_FAILED
             .with(StreamCondition::ConnectionTimeout.as_str())
             .increment();
@@ -156,6 +179,7 @@ impl Negotiation {
     /// Closes a stream that was evicted to make room for another login (see `pending_logins`). Does not wait for the
     /// client to read the error, as that would delay freeing the memory.
     async fn close_evicted(self) {
+        self.attempt.fail(LoginFailure::TooManyLogins);
         let text = "too many clients are logging in; try again later";
         let error = StreamError::with_text(StreamCondition::ResourceConstraint, text);
         base::metrics::C2S_NEGOTIATIONS_FAILED
@@ -169,6 +193,8 @@ impl Negotiation {
         if !self.has_sent_header && self.connection.is_some() {
             self.write_header(None);
         }
+        // Record the failure now, because closing can take seconds.
+        drop(self.attempt);
         if let Some(connection) = self.connection {
             close(connection, Some(error)).await;
         }
@@ -239,13 +265,12 @@ impl Negotiation {
     }
 
     async fn handle_element(&mut self, element: &Element) -> Result<Step, ConnectionError> {
-        let is_encrypted = self.peer.is_encrypted();
-        let may_authenticate = self.authenticated.is_none() && (is_encrypted || !self.settings.is_tls_required);
+        let may_authenticate = self.authenticated.is_none() && !self.must_start_tls();
         match (element.ns.as_str(), element.name.as_str()) {
             (ns::TLS, "starttls") if self.can_start_tls() && self.authenticated.is_none() => self.starttls().await,
             (ns::TLS, _) => Err(ConnectionError::policy_violation("the stream is already encrypted")),
             (ns::SASL, "auth") if !may_authenticate && self.authenticated.is_none() => {
-                self.reject_unencrypted();
+                self.reject_unencrypted(element).await;
                 Ok(Step::Continue)
             }
             (ns::SASL, "auth") if may_authenticate => self.sasl(element).await,
@@ -257,7 +282,12 @@ impl Negotiation {
                 self.connection().write_element(&failed(Condition::UnexpectedRequest));
                 Ok(Step::Continue)
             }
-            (ns::SASL | ns::SASL2, _) => Err(ConnectionError::policy_violation("unexpected authentication request")),
+            (ns::SASL | ns::SASL2, _) => {
+                if self.must_start_tls() {
+                    self.attempt.fail(LoginFailure::TlsRequired);
+                }
+                Err(ConnectionError::policy_violation("unexpected authentication request"))
+            }
             _ => Err(not_authorized()),
         }
     }
@@ -302,8 +332,44 @@ impl Negotiation {
         self.host.as_ref().expect("host is set by the first stream header")
     }
 
+    fn is_openfire_compatible(&self) -> bool {
+        self.server.is_openfire_compatible(self.host())
+    }
+
+    fn write_stanza(&mut self, stanza: &Stanza) {
+        let server = Arc::clone(&self.server);
+        let host = self.host().clone();
+        server.write_stanza(self.connection(), &host, stanza);
+    }
+
+    /// Counts a rejected stanza and bounces it with `error`.
+    fn reject(&mut self, stanza: &Stanza, error: &StanzaError) {
+        if let Some(response) = crate::reject(stanza, error) {
+            self.write_stanza(&response);
+        }
+    }
+
+    /// Handles a stanza that requires a bound resource, which normally closes the stream (RFC 6120 §4.9.3.12).
+    ///
+    /// COMPAT(Openfire, 5.1): it only bounces the stanza, unless it is addressed to a third party.
+    fn reject_premature(&mut self, stanza: &Stanza) -> Result<Step, ConnectionError> {
+        self.attempt.fail_with(self.premature_stanza_reason(), NOT_BOUND);
+        let is_for_server = stanza.to.as_ref().is_none_or(|to| to == self.host());
+        // Without a response, nothing would count toward `MAX_RESPONSE_BYTES`.
+        let gets_response = !stanza.kind.is_error() && stanza.kind != Kind::Iq(IqType::Result);
+        if !(is_for_server && gets_response && self.is_openfire_compatible()) {
+            return Err(not_authorized());
+        }
+
+        self.reject(stanza, &StanzaError::with_text(Condition::NotAuthorized, NOT_BOUND));
+        Ok(Step::Continue)
+    }
+
     /// Records a successful authentication and releases the pending login slot.
     fn set_authenticated(&mut self, authenticated: Grant<AuthenticatedClient>) {
+        let account = authenticated.account_id.map(|id| (id, authenticated.jid.clone()));
+        self.attempt.set_account(account);
+        self.attempt.advance(ConnectionStage::Bind);
         self.account = Some(self.find_account(&authenticated));
         self.authenticated = Some(authenticated);
         self.login.finish();
@@ -331,6 +397,5 @@ impl Negotiation {
 }
 
 fn not_authorized() -> ConnectionError {
-    let text = "authenticate and bind a resource first";
-    StreamError::with_text(StreamCondition::NotAuthorized, text).into()
+    StreamError::with_text(StreamCondition::NotAuthorized, NOT_BOUND).into()
 }

@@ -1,8 +1,9 @@
-//! In-Band Registration (XEP-0077), available on encrypted streams if registration is open or the client is invited.
+//! In-Band Registration (XEP-0077), available if registration is open or the client is invited, and the stream may
+//! carry a password.
 
 use std::{io, mem, time::Duration};
 
-use auth::{Applicant, LoginKind, PasswordError, RegistrationError};
+use auth::{Applicant, ConnectionStage, LoginKind, PasswordError, RegistrationError};
 use protocol::{
     Condition, Element, ErrorType, IqType, Jid, Kind, Stanza, StanzaError, ns,
     xep::{
@@ -10,10 +11,10 @@ use protocol::{
         register::{RegisterRequest, SubmittedForm, registration_form},
     },
 };
-use storage::StorageError;
+use storage::{LoginFailure, StorageError};
 use stream::ConnectionError;
 
-use super::{Negotiation, Step, not_authorized};
+use super::{Negotiation, Step};
 
 /// Maximum number of rejected registrations per stream. Each attempt reveals whether a username is taken or spends CPU
 /// time on the password.
@@ -23,15 +24,29 @@ const MAX_REJECTIONS: u32 = 3;
 pub(super) type Response = Result<Option<Element>, StanzaError>;
 
 impl Negotiation {
-    fn can_register(&self) -> bool {
-        (self.settings.is_registration_open || self.invitation.is_some()) && self.peer.is_encrypted()
+    /// Checks that the client may register. Clients show the error's text to a user who tries to sign up.
+    fn check_can_register(&self) -> Result<(), StanzaError> {
+        if !self.settings.is_registration_open && self.invitation.is_none() {
+            // XEP-0077 §3.1 prescribes this condition.
+            let text = "registration is closed on this server; ask its administrator for an invitation or an account";
+            return Err(StanzaError::with_text(Condition::ServiceUnavailable, text));
+        }
+        self.check_can_send_password()
+    }
+
+    fn check_can_send_password(&self) -> Result<(), StanzaError> {
+        if self.may_send_password() {
+            return Ok(());
+        }
+        let text = "registration requires an encrypted connection; enable TLS in your app";
+        Err(StanzaError::with_text(Condition::PolicyViolation, text))
     }
 
     /// Returns the stream features that advertise registration. Even invited clients look for the basic XEP-0077
     /// feature.
     pub(super) fn registration_features(&self) -> Vec<Element> {
         let mut names = Vec::new();
-        if self.peer.is_encrypted() && (self.settings.is_registration_open || self.settings.accepts_invitations) {
+        if self.may_send_password() && (self.settings.is_registration_open || self.settings.accepts_invitations) {
             names.push(ns::REGISTER_FEATURE);
         }
         if self.accepts_invitations() {
@@ -44,21 +59,27 @@ impl Negotiation {
     /// Handles a stanza before authentication. Only registration is allowed.
     pub(super) async fn register(&mut self, request: &Stanza) -> Result<Step, ConnectionError> {
         if request.kind == Kind::Iq(IqType::Set)
-            && self.accepts_invitations()
             && let Some(token) = pre_auth::token(request)
         {
-            let response = self.accept_invitation(&token).await;
+            let response = if self.accepts_invitations() {
+                self.accept_invitation(&token).await
+            } else if self.settings.accepts_invitations {
+                self.check_can_send_password().map(|()| None)
+            } else {
+                let text = "invitations cannot be accepted in an app on this server; open the link in a browser";
+                Err(StanzaError::with_text(Condition::ServiceUnavailable, text))
+            };
             return Ok(self.send_registration_response(request, response));
-        }
-        if !self.can_register() {
-            return Err(not_authorized());
         }
 
         let query = request.find("query", ns::REGISTER);
         let (Some(query), Kind::Iq(kind @ (IqType::Get | IqType::Set))) = (query, request.kind) else {
-            return Err(not_authorized());
+            return self.reject_premature(request);
         };
-        let response = match RegisterRequest::parse(&query.to_element(), kind == IqType::Set) {
+        let parsed = self
+            .check_can_register()
+            .and_then(|()| RegisterRequest::parse(&query.to_element(), kind == IqType::Set));
+        let response = match parsed {
             Ok(RegisterRequest::GetForm) => {
                 if !mem::replace(&mut self.has_requested_form, true) {
                     self.allow_time_for_form();
@@ -81,9 +102,14 @@ impl Negotiation {
     }
 
     fn send_registration_response(&mut self, request: &Stanza, response: Response) -> Step {
+        self.attempt.advance(ConnectionStage::Features);
+        if let Err(error) = &response {
+            let detail = error.text.as_deref().unwrap_or(error.condition.as_str());
+            self.attempt.fail_with(LoginFailure::RegistrationRejected, detail);
+        }
         match response {
             Ok(payload) => self.connection().write_stanza(&request.result(payload.as_ref())),
-            Err(error) => self.connection().reject(request, &error),
+            Err(error) => self.reject(request, &error),
         }
         Step::Continue
     }

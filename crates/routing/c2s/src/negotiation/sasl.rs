@@ -3,17 +3,18 @@
 //! A stream runs one exchange at a time and must be encrypted first, unless TLS is configured as optional.
 
 use auth::{
-    AuthenticatedClient, ClientIdentity, ConnectionInfo, LoginKind, SELF_TEST_MECHANISM, Step as Exchange,
-    admission::Grant,
+    AttemptNotes, AuthenticatedClient, ClientIdentity, ClientTransport, ConnectionInfo, LoginKind, SELF_TEST_MECHANISM,
+    Step as Exchange, admission::Grant,
 };
 use protocol::{
     Element, StreamCondition, StreamError, ns,
-    sasl::{Failure, FailureCondition, payload},
+    sasl::{Failure, FailureCondition, Mechanism, payload},
 };
 use stream::{ConnectionError, sasl::challenge};
 use transport::{ClientCertificate, TlsVersion, Verdict};
 
 use super::{LoginStep, Negotiation, Step};
+use crate::{Protection, openfire};
 
 impl Negotiation {
     /// Returns the features that advertise this connection's mechanisms and channel binding types (XEP-0440). No others
@@ -39,15 +40,19 @@ impl Negotiation {
 
     /// Handles `<auth/>` and runs the exchange through to `<success/>` or `<failure/>`.
     pub(super) async fn sasl(&mut self, auth: &Element) -> Result<Step, ConnectionError> {
-        let initial_response = match payload::decode(&auth.own_text()) {
-            Ok(initial_response) => initial_response,
+        self.note_authentication();
+        let (mechanism, initial_response) = match self.parse_auth(auth) {
+            Ok(parsed) => parsed,
             Err(failure) => return self.sasl_failed(&failure),
         };
-        let mechanism = auth.get("mechanism").unwrap_or_default();
+        let mechanism = mechanism.as_str();
         let outcome = if mechanism == SELF_TEST_MECHANISM {
             self.self_test_exchange().await?
         } else {
-            let connection = self.connection_info();
+            let connection = ConnectionInfo {
+                is_legacy_web_sasl: matches!(self.peer.transport, ClientTransport::WebSocket | ClientTransport::Bosh),
+                ..self.connection_info()
+            };
             let start = self
                 .server
                 .authenticator
@@ -67,6 +72,23 @@ impl Negotiation {
             }
             Err(failure) => self.sasl_failed(&failure),
         }
+    }
+
+    /// Returns the mechanism and the initial response in `<auth/>`.
+    fn parse_auth(&self, auth: &Element) -> Result<(String, Option<Vec<u8>>), Failure> {
+        let mechanism = auth.get("mechanism").unwrap_or_default();
+        let text = auth.own_text();
+        if !self.is_openfire_compatible() {
+            return Ok((mechanism.to_owned(), payload::decode(&text)?));
+        }
+
+        // COMPAT(Openfire, 5.1): it ignores the mechanism's case, and the line break that some base64 encoders append.
+        let mechanism = mechanism.to_ascii_uppercase();
+        let mut initial_response = payload::decode(text.trim_ascii())?;
+        if mechanism == Mechanism::Plain.as_str() {
+            initial_response = initial_response.map(openfire::repair_plain);
+        }
+        Ok((mechanism, initial_response))
     }
 
     /// Authenticates the server's self-test client, bypassing the login rules and hooks that apply to users.
@@ -99,7 +121,7 @@ impl Negotiation {
                         .await);
                 }
                 Exchange::Failure(failure) => return Ok(Err(failure)),
-                Exchange::Challenge(data, exchange) => match challenge(self.connection(), ns, &data).await? {
+                Exchange::Challenge(data, exchange) => match self.challenge(ns, &data).await? {
                     // The client sent no initial response, so the expensive account lookup happens in this step.
                     Ok(response) if data.is_empty() => {
                         self.with_admission(LoginStep::Authenticate, exchange.respond(&response))
@@ -112,7 +134,15 @@ impl Negotiation {
         }
     }
 
+    async fn challenge(&mut self, ns: &str, data: &[u8]) -> Result<Result<Vec<u8>, Failure>, ConnectionError> {
+        self.is_awaiting_sasl_response = true;
+        let response = challenge(self.connection(), ns, data).await?;
+        self.is_awaiting_sasl_response = false;
+        Ok(response)
+    }
+
     fn sasl_failed(&mut self, failure: &Failure) -> Result<Step, ConnectionError> {
+        self.attempt.fail_sasl(failure);
         self.connection().write_element(&failure.to_sasl());
         self.count_failure()?;
         Ok(Step::Continue)
@@ -144,6 +174,8 @@ impl Negotiation {
         ConnectionInfo {
             host: self.host().domain().to_owned(),
             encrypted: self.peer.is_encrypted(),
+            allows_plaintext: self.protection() == Protection::PlaintextNetwork,
+            is_legacy_web_sasl: false,
             tls_version: tls.map(|tls| wire_version(tls.version)),
             tls_exporter: tls.and_then(|tls| tls.bindings.exporter),
             tls_server_end_point: tls.and_then(|tls| tls.bindings.server_end_point.as_deref().map(<[u8]>::to_vec)),
@@ -152,6 +184,7 @@ impl Negotiation {
             address: self.peer.address.ip(),
             port: self.peer.address.port(),
             software: self.user_agent.software.as_deref().map(str::to_owned),
+            notes: AttemptNotes::clone(&self.attempt),
         }
     }
 }

@@ -111,11 +111,13 @@ impl Negotiation {
 
     /// Handles `<authenticate/>` and runs the exchange through to `<success/>` or `<failure/>`.
     pub(super) async fn sasl2(&mut self, authenticate: &Element) -> Result<Step, ConnectionError> {
+        self.note_authentication();
         let request = match AuthenticateRequest::parse(authenticate) {
             Ok(request) => request,
             Err(failure) => return self.sasl2_failed(&failure),
         };
         self.user_agent = UserAgent::parse(authenticate);
+        self.attempt.set_software(self.user_agent.software.as_deref());
         let connection = self.connection_info();
         let authenticator = self.server.authenticator.clone();
         let mechanism = authenticate.get("mechanism").unwrap_or_default();
@@ -156,6 +158,7 @@ impl Negotiation {
     }
 
     fn sasl2_failed(&mut self, failure: &Failure) -> Result<Step, ConnectionError> {
+        self.attempt.fail_sasl(failure);
         self.connection().write_element(&failure.to_sasl2());
         self.count_failure()?;
         Ok(Step::Continue)
@@ -196,7 +199,7 @@ impl Negotiation {
             // XEP-0198 §9.2: no stream features.
             InlineOutcome::Resumed(bound) => {
                 for delivery in unacked_stanzas(&bound) {
-                    self.connection().write_stanza(&delivery.stanza);
+                    self.write_stanza(&delivery.stanza);
                 }
                 Ok(self.complete(*bound))
             }

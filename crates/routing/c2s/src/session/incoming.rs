@@ -8,7 +8,7 @@ use router::{Delivery, Direction};
 use stream::stream_management::failed;
 
 use super::{ConnectedStream, Disconnect};
-use crate::stream_management::StreamManagement;
+use crate::{reject, stream_management::StreamManagement};
 
 impl ConnectedStream {
     pub(super) async fn handle_frame(&mut self, frame: Frame) -> Result<Option<Disconnect>, StreamError> {
@@ -37,6 +37,8 @@ impl ConnectedStream {
         if let Some(from) = &stanza.from
             && *from != session.jid
             && *from != session.account.jid
+            // COMPAT(Openfire, 5.1): it overwrites any `from`, as the next statement does.
+            && !self.server.is_openfire_compatible(&session.jid)
         {
             // RFC 6120 §8.1.2.1.
             let text = "the from attribute does not match this stream's JID";
@@ -141,14 +143,6 @@ impl ConnectedStream {
         }
         Ok(())
     }
-}
-
-/// Counts a rejected stanza and returns its bounce, or `None` if it must not be bounced.
-fn reject(stanza: &Stanza, error: &StanzaError) -> Option<Stanza> {
-    base::metrics::STANZAS_REJECTED
-        .with(error.condition.as_str())
-        .increment();
-    stanza.bounce(error)
 }
 
 /// Returns the response to a negotiation request received after binding, or `None` for any other stanza.

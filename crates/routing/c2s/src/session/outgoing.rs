@@ -107,7 +107,8 @@ impl ConnectedStream {
             if let Some(bytes) = self.transfers.take_refund(&delivery.stanza) {
                 self.timers.refund(bytes);
             }
-            self.connection.write_stanza(&delivery.stanza);
+            self.server
+                .write_stanza(&mut *self.connection, &session.jid, &delivery.stanza);
             session.pending_acks.mark_written(delivery);
             self.bound.mark_sent();
         }

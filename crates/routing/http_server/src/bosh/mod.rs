@@ -24,8 +24,10 @@ use std::{
 };
 
 use bytes::Bytes;
-use c2s::{Encryption, Peer, PendingLogin};
-use protocol::{Jid, StreamCondition, stream::Limits, xep::bosh::Request};
+use c2s::{
+    ClientTransport, ConnectionAttempt, ConnectionStage, Encryption, LoginFailure, Peer, PendingLogin, Protection,
+};
+use protocol::{StreamCondition, stream::Limits, xep::bosh::Request};
 use stream::{MessageConnection, memory_pair, random_id};
 use tokio::{
     sync::{mpsc, oneshot},
@@ -71,11 +73,11 @@ pub trait BoshForwarder: Send + Sync {
     /// Returns this node's server ID, which must not change when it rejoins the cluster.
     fn local_server_id(&self) -> u64;
 
-    /// Sends a request body to `server`, which passes it to [`Bosh::handle_forwarded`] along with `is_encrypted`.
+    /// Sends a request body to `server`, which passes it to [`Bosh::handle_forwarded`] along with `protection`.
     ///
     /// Returns `None` if the node, and therefore its sessions, are known to be gone. If its state is uncertain, returns
     /// [`BoshResponse::try_again`].
-    fn forward(&self, server: u64, body: Bytes, is_encrypted: bool) -> BoxFuture<'_, Option<BoshResponse>>;
+    fn forward(&self, server: u64, body: Bytes, protection: Protection) -> BoxFuture<'_, Option<BoshResponse>>;
 }
 
 /// Registry of this node's BOSH sessions.
@@ -92,8 +94,8 @@ struct SessionHandle {
     /// Terminates the session when a request is rejected before reaching its task.
     abort: oneshot::Sender<BoshCondition>,
     login: PendingLogin,
-    /// Whether the session was created over an encrypted connection.
-    is_encrypted: bool,
+    /// Protection of the request that created the session.
+    protection: Protection,
 }
 
 /// Unregisters a session when its task ends, even by panicking.
@@ -113,6 +115,7 @@ impl BoshClient {
     fn peer(&self) -> Peer {
         Peer {
             address: self.address,
+            transport: ClientTransport::Bosh,
             // Requests arrive on multiple connections, which rules out channel binding.
             encryption: if self.is_encrypted {
                 Encryption::Proxy
@@ -151,25 +154,32 @@ impl Bosh {
     ) -> BoshResponse {
         let parsed = parse(&body);
         let sid = session_id(&parsed, &body);
+        let protection = self.protection(client);
         if let Some((forwarder, server)) = sid.and_then(|sid| self.remote_owner(sid)) {
             drop(parsed);
-            let forwarded = forwarder.forward(server, body, client.is_encrypted).await;
+            let forwarded = forwarder.forward(server, body, protection).await;
             return forwarded.unwrap_or_else(|| BoshResponse::terminated(BoshCondition::ItemNotFound));
         }
-        if let Err(condition) = self.check_encryption(sid, client.is_encrypted) {
+        if let Err(condition) = self.check_protection(sid, protection) {
             return BoshResponse::terminated(condition);
         }
 
         let (request, bytes) = match parsed {
             Ok(parsed) => parsed,
-            Err(condition) => return self.terminate(find_sid(&body), condition),
+            Err(condition) => {
+                let sid = find_sid(&body);
+                if sid.is_none() {
+                    let attempt = self.begin_connection(client);
+                    attempt.fail_with(LoginFailure::BadHttpRequest, condition.as_str());
+                }
+                return self.terminate(sid, condition);
+            }
         };
         // Free the body now, since the long poll may last a minute.
         drop(body);
         let sid = match request.sid.clone() {
             Some(sid) => Ok(sid),
-            None if bytes > MAX_BYTES_BEFORE_BINDING => Err(BoshCondition::PolicyViolation),
-            None => self.create_session(&request, client, settings),
+            None => self.create_session(&request, bytes, client, settings),
         };
         match sid {
             Ok(sid) => self.dispatch(&sid, request, bytes).await,
@@ -177,10 +187,10 @@ impl Bosh {
         }
     }
 
-    /// Handles a request forwarded by another node. `is_encrypted` describes the client's connection to that node.
-    pub async fn handle_forwarded(&self, body: Bytes, is_encrypted: bool) -> BoshResponse {
+    /// Handles a request forwarded by another node. `protection` describes the client's connection to that node.
+    pub async fn handle_forwarded(&self, body: Bytes, protection: Protection) -> BoshResponse {
         let parsed = parse(&body);
-        if let Err(condition) = self.check_encryption(session_id(&parsed, &body), is_encrypted) {
+        if let Err(condition) = self.check_protection(session_id(&parsed, &body), protection) {
             return BoshResponse::terminated(condition);
         }
 
@@ -194,13 +204,19 @@ impl Bosh {
         }
     }
 
-    /// Rejects a plaintext request for an encrypted session (§19.1) as if the session did not exist.
+    fn protection(&self, client: &BoshClient) -> Protection {
+        let settings = self.clients.settings();
+        settings.protection(client.is_encrypted, client.address.ip())
+    }
+
+    /// Rejects a request that is less protected than its session (§19.1) as if the session did not exist. A session
+    /// from one of `c2s.plaintext_networks` therefore cannot continue in plaintext from any other network.
     ///
     /// Such a request must not end the session, even if it is malformed, because that would allow a denial of service.
-    fn check_encryption(&self, sid: Option<&str>, is_encrypted: bool) -> Result<(), BoshCondition> {
-        let requires_encryption = |sid: &str| self.lock().get(sid).is_some_and(|session| session.is_encrypted);
-        if !is_encrypted && sid.is_some_and(requires_encryption) {
-            tracing::debug!(target: "bosh", "rejected a plaintext request for an encrypted session");
+    fn check_protection(&self, sid: Option<&str>, protection: Protection) -> Result<(), BoshCondition> {
+        let required = sid.and_then(|sid| self.lock().get(sid).map(|session| session.protection));
+        if required.is_some_and(|required| protection < required) {
+            tracing::debug!(target: "bosh", ?protection, "rejected a plaintext request for a protected session");
             return Err(BoshCondition::ItemNotFound);
         }
         Ok(())
@@ -246,24 +262,36 @@ impl Bosh {
         (server != forwarder.local_server_id()).then_some((forwarder, server))
     }
 
-    /// Creates a session and its XMPP stream, and returns the session ID.
+    fn begin_connection(&self, client: &BoshClient) -> ConnectionAttempt {
+        self.clients
+            .begin_connection(ClientTransport::Bosh, client.address.ip())
+    }
+
+    /// Creates a session and its XMPP stream from a request of size `bytes`, and returns the session ID.
     fn create_session(
         self: &Arc<Self>,
         creation_request: &Request,
+        bytes: usize,
         client: &BoshClient,
         settings: &BoshSettings,
     ) -> Result<String, BoshCondition> {
-        let to = creation_request
-            .header
-            .to
-            .as_deref()
-            .ok_or(BoshCondition::ImproperAddressing)?;
-        let host = to.parse::<Jid>().ok();
-        if !host.is_some_and(|host| self.clients.serves(host.domain())) {
-            return Err(BoshCondition::HostUnknown);
+        let attempt = self.begin_connection(client);
+        if bytes > MAX_BYTES_BEFORE_BINDING {
+            attempt.fail_with(LoginFailure::BadHttpRequest, "the first request is too large");
+            return Err(BoshCondition::PolicyViolation);
+        }
+        if let Err(error) = self.clients.requested_host(&creation_request.header) {
+            attempt.advance(ConnectionStage::Stream);
+            c2s::note_unknown_host(&attempt, &creation_request.header);
+            return Err(match error.condition {
+                StreamCondition::ImproperAddressing => BoshCondition::ImproperAddressing,
+                _ => BoshCondition::HostUnknown,
+            });
         }
         let permit = self.limiter.admit_stream(client.address.ip());
+        let permit = permit.inspect_err(|rejection| attempt.fail_limit(*rejection));
         let permit = Arc::new(permit.map_err(|_| BoshCondition::PolicyViolation)?);
+        attempt.dismiss();
 
         let write_timeout = Duration::from_secs(self.clients.settings().write_timeout_secs);
         let params = SessionParams::new(
@@ -290,7 +318,7 @@ impl Bosh {
             requests,
             abort,
             login: login.clone(),
-            is_encrypted: client.is_encrypted,
+            protection: self.protection(client),
         };
         self.lock().insert(sid.clone(), handle);
         base::metrics::BOSH_SESSIONS.increment();

@@ -94,6 +94,16 @@ impl BoshResponse {
         }
     }
 
+    /// Builds the response to a request whose HTTP framing is invalid. A proxy might count a 5xx status against this
+    /// server.
+    pub(crate) fn malformed_http() -> Self {
+        let condition = BoshCondition::BadRequest;
+        Self {
+            status: condition.legacy_status(),
+            ..Self::terminated(condition)
+        }
+    }
+
     /// Builds a response using the session's negotiated parameters.
     pub(super) fn new(params: &SessionParams, attributes: &[(&str, &str)], payloads: &[Bytes]) -> Self {
         Self {

@@ -49,6 +49,15 @@ pub(crate) const UNREAD_RESPONSES: Limit = Limit {
     when_exceeded: "The connections with the oldest responses are closed. Their clients can retry.",
 };
 
+/// Reason why a request body could not be read.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum BodyError {
+    /// The client was too slow, or too many large requests were ahead of it. A retry may succeed.
+    TimedOut,
+    /// The chunked encoding is invalid, or the body is shorter than announced.
+    Malformed,
+}
+
 /// Tracks body memory for one listener. Clones share the same budgets.
 #[derive(Clone)]
 pub(super) struct BodyBudget {
@@ -86,11 +95,11 @@ impl Default for BodyBudget {
 }
 
 impl BodyBudget {
-    /// Reads a request body. Returns `None` on timeout or if the body is incomplete.
+    /// Reads a request body.
     ///
     /// An oversized body is truncated to one byte over the limit. The result may hold a permit that other large
     /// requests are waiting for, so drop it promptly.
-    pub(super) async fn read(&self, body: Body, client_ip: IpAddr) -> Option<Bytes> {
+    pub(super) async fn read(&self, body: Body, client_ip: IpAddr) -> Result<Bytes, BodyError> {
         let size = body.size_hint().upper();
         let is_small = size.is_some_and(|bytes| bytes <= SMALL_BODY_BYTES as u64);
         let reading = async {
@@ -103,14 +112,14 @@ impl BodyBudget {
             while body.len() <= MAX_BOSH_REQUEST_BYTES
                 && let Some(part) = parts.next().await
             {
-                let part = part.ok()?;
+                let part = part.map_err(|_| BodyError::Malformed)?;
                 body.extend_from_slice(&part[..part.len().min(MAX_BOSH_REQUEST_BYTES + 1 - body.len())]);
             }
             body.shrink_to_fit();
             let body = Bytes::from(body);
-            Some(Bytes::from_owner(WithPermit { body, _permit: permit }))
+            Ok(Bytes::from_owner(WithPermit { body, _permit: permit }))
         };
-        timeout(BODY_TIMEOUT, reading).await.ok().flatten()
+        timeout(BODY_TIMEOUT, reading).await.unwrap_or(Err(BodyError::TimedOut))
     }
 
     /// Charges a response body to the IP address `client_ip` until the returned buffer is dropped.
@@ -177,7 +186,7 @@ mod tests {
             assert!(read.now_or_never().is_none());
         }
         let body = memory.read(Body::from(vec![b'x'; 100_000]), OTHER_IP).await;
-        assert_eq!(body.map(|body| body.len()), Some(100_000));
+        assert_eq!(body.map(|body| body.len()), Ok(100_000));
     }
 
     #[tokio::test]
@@ -187,7 +196,7 @@ mod tests {
             memory
                 .read(Body::from(vec![b'x'; bytes]), CLIENT_IP)
                 .now_or_never()
-                .flatten()
+                .and_then(Result::ok)
         };
         let mut bodies: Vec<_> = iter::from_fn(|| read(100_000)).take(100).collect();
         assert_eq!(bodies.len(), MAX_LARGE_REQUESTS_PER_IP);

@@ -13,10 +13,11 @@ use axum::{
     response::{IntoResponse, Response},
     routing::{MethodRouter, post},
 };
+use c2s::{ClientTransport, LoginFailure};
 
 use super::{
     ClientHttpState,
-    bosh_memory::BodyBudget,
+    bosh_memory::{BodyBudget, BodyError},
     listener::{HttpClient, Socket},
     origins,
 };
@@ -39,10 +40,18 @@ async fn handle_post(
     body: Body,
 ) -> Response {
     let settings = state.settings.load_full();
+    // Most requests belong to a session, whose stream has its own attempt.
+    let attempt = || {
+        state
+            .clients
+            .begin_connection(ClientTransport::Bosh, client.address.ip())
+    };
     if is_navigation(&headers) {
+        attempt().fail_with(LoginFailure::BadHttpRequest, "browser navigation");
         return (StatusCode::FORBIDDEN, describe_endpoint().await).into_response();
     }
     if !state.is_origin_allowed(&headers) {
+        origins::note_forbidden(&attempt(), &headers);
         return origins::forbidden();
     }
     let client = BoshClient {
@@ -51,9 +60,13 @@ async fn handle_post(
         page_origin: origins::same_origin(&headers),
     };
     let response = match budget.read(body, client.address.ip()).await {
-        Some(body) => state.bosh.handle_request(body, &client, &settings.bosh).await,
+        Ok(body) => state.bosh.handle_request(body, &client, &settings.bosh).await,
         // A recoverable error leaves any existing session intact.
-        None => BoshResponse::try_again(),
+        Err(BodyError::TimedOut) => BoshResponse::try_again(),
+        Err(BodyError::Malformed) => {
+            attempt().fail_with(LoginFailure::BadHttpRequest, "incomplete request body");
+            BoshResponse::malformed_http()
+        }
     };
     let BoshResponse {
         status,
@@ -79,7 +92,18 @@ fn is_navigation(headers: &HeaderMap) -> bool {
 }
 
 /// Handles CORS preflight requests.
-async fn preflight(State(state): State<ClientHttpState>, headers: HeaderMap) -> Response {
+async fn preflight(
+    State(state): State<ClientHttpState>,
+    Extension(client): Extension<HttpClient>,
+    headers: HeaderMap,
+) -> Response {
+    // A browser gives up here, without sending the request itself.
+    if !state.is_origin_allowed(&headers) {
+        let attempt = state
+            .clients
+            .begin_connection(ClientTransport::Bosh, client.address.ip());
+        origins::note_forbidden(&attempt, &headers);
+    }
     let cors = origins::response_headers(&headers, &state.settings.load().origins, METHODS);
     (StatusCode::NO_CONTENT, cors).into_response()
 }

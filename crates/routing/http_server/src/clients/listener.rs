@@ -13,6 +13,7 @@ use axum::{
     http::{HeaderMap, StatusCode},
     response::{IntoResponse, Response},
 };
+use c2s::{ClientTransport, ConnectionAttempt, LoginFailure};
 use hyper::{
     Request,
     body::Incoming,
@@ -111,6 +112,7 @@ pub async fn serve_clients(listener: ClientListener, state: ClientHttpState, sto
         Some(_) => listener.listener,
         None => listener.listener.with_rejection_message(rejection_response),
     };
+    let socket = state.clients.record_rejections(socket, ClientTransport::Http);
     let server = Server {
         tls: listener.tls,
         router: state.clone().router(),
@@ -143,20 +145,22 @@ impl Server {
         // not reading them. As a side effect, stanzas for a slow WebSocket client wait in its session's queue rather
         // than in the kernel.
         limit_unsent_bytes(&socket);
+        let attempt = self.state.clients.begin_connection(ClientTransport::Http, peer.ip());
         let (io, tls) = match &self.tls {
             None => (Io::from(socket), None),
             Some(tls) => match tls.accept(socket).await {
                 Ok((io, info)) => (io, Some(info)),
                 Err(error) => {
                     tracing::debug!(target: "http", %peer, %error, "client TLS handshake failed");
+                    attempt.fail_tls(&error);
                     return;
                 }
             },
         };
-        self.serve_http(io, peer, UpgradeParts { permit, tls }).await;
+        self.serve_http(io, peer, UpgradeParts { permit, tls }, attempt).await;
     }
 
-    async fn serve_http(self, io: Io, peer: SocketAddr, parts: UpgradeParts) {
+    async fn serve_http(self, io: Io, peer: SocketAddr, parts: UpgradeParts, attempt: ConnectionAttempt) {
         let Self {
             router, state, stop, ..
         } = self;
@@ -172,8 +176,20 @@ impl Server {
 
         let router = TowerToHyperService::new(router);
         let settings = Arc::clone(&state.settings);
+        let clients = Arc::clone(&state.clients);
+        // From the first request on, each handler records its own failures.
+        let attempt = Arc::new(Mutex::new(Some(attempt)));
+        let take_attempt = move || attempt.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let take_unused_attempt = take_attempt.clone();
         let service = service_fn(move |mut request: Request<Incoming>| {
+            if let Some(attempt) = take_attempt() {
+                attempt.dismiss();
+            }
             let client = find_client(peer, is_tls, request.headers(), &settings.load().proxies);
+            if client.is_none() {
+                let attempt = clients.begin_connection(ClientTransport::Http, peer.ip());
+                attempt.fail(LoginFailure::UntrustedProxy);
+            }
             let response = client.map(|client| {
                 request.extensions_mut().insert(client);
                 request.extensions_mut().insert(Arc::clone(&socket));
@@ -213,8 +229,15 @@ impl Server {
                 () = stopped => Ok(()),
             }
         };
-        if let Some(Err(error)) = closing.run_until_cancelled(serving).await {
+        let error = closing.run_until_cancelled(serving).await.and_then(Result::err);
+        if let Some(error) = &error {
             tracing::debug!(target: "http", %peer, %error, "client HTTP connection failed");
+        }
+        if let Some(attempt) = take_unused_attempt() {
+            match error {
+                Some(error) if error.is_parse() => attempt.fail_with(LoginFailure::WrongProtocol, error),
+                _ => attempt.fail(LoginFailure::NoData),
+            }
         }
     }
 }

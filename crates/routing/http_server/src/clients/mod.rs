@@ -25,13 +25,14 @@ use axum::{
     Extension, Router,
     extract::{Request, State},
     http::{
-        HeaderMap, StatusCode, Uri,
-        header::{ACCEPT, ACCESS_CONTROL_ALLOW_ORIGIN, CONTENT_TYPE},
+        HeaderMap, Method, StatusCode, Uri,
+        header::{ACCEPT, ACCESS_CONTROL_ALLOW_ORIGIN, CONTENT_TYPE, UPGRADE},
     },
-    middleware::{Next, from_fn},
+    middleware::{Next, from_fn_with_state},
     response::{IntoResponse, Response},
     routing::{any, get},
 };
+use c2s::{ClientTransport, LoginFailure};
 
 use crate::{Bosh, HttpSettings};
 use bosh_memory::BodyBudget;
@@ -81,7 +82,7 @@ impl ClientHttpState {
             router = router.route(path, bosh_requests::methods());
         }
         router
-            .fallback_service(browser_routes.layer(from_fn(require_browser)))
+            .fallback_service(browser_routes.layer(from_fn_with_state(Arc::clone(&self.clients), require_browser)))
             .layer(Extension(BodyBudget::default()))
             .with_state(self)
             .merge(extra_routes)
@@ -145,10 +146,20 @@ fn document(content_type: &'static str, text: String) -> Response {
 }
 
 /// Middleware that lets through only browser requests, identified by `Accept: text/html`.
-async fn require_browser(request: Request, next: Next) -> Response {
+async fn require_browser(
+    State(clients): State<Arc<c2s::Server>>,
+    Extension(client): Extension<HttpClient>,
+    request: Request,
+    next: Next,
+) -> Response {
     let accepted = request.headers().get(ACCEPT).and_then(|types| types.to_str().ok());
     if accepted.is_some_and(|types| types.contains("text/html")) {
         return next.run(request).await;
+    }
+    // The path is not recorded, because links contain secrets.
+    if request.method() == Method::POST || request.headers().contains_key(UPGRADE) {
+        let attempt = clients.begin_connection(ClientTransport::Http, client.address.ip());
+        attempt.fail_with(LoginFailure::BadHttpRequest, "unknown path");
     }
     let text = "Not found. XMPP clients connect to /ws (WebSocket) or /http-bind (BOSH).\n";
     (StatusCode::NOT_FOUND, text).into_response()

@@ -13,6 +13,7 @@ use axum::{
     },
     response::{IntoResponse, Response},
 };
+use c2s::{ConnectionAttempt, LoginFailure};
 
 use super::host_meta;
 use crate::WebOrigin;
@@ -80,6 +81,12 @@ fn shared_authority(headers: &HeaderMap) -> Option<Authority> {
 
 fn header_str<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Option<&'a str> {
     headers.get(name)?.to_str().ok()
+}
+
+/// Notes that the request's origin is not allowed.
+pub(super) fn note_forbidden(attempt: &ConnectionAttempt, headers: &HeaderMap) {
+    let origin = header_str(headers, &ORIGIN).unwrap_or_default();
+    attempt.fail_with(LoginFailure::OriginNotAllowed, origin);
 }
 
 /// Builds the 403 response for a disallowed origin.

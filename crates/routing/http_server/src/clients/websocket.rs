@@ -14,7 +14,7 @@ use axum::{
     },
     response::{IntoResponse, Response},
 };
-use c2s::{Encryption, Peer};
+use c2s::{ClientTransport, Encryption, LoginFailure, Peer};
 use protocol::stream::Limits;
 use stream::{MessageConnection, max_message_bytes};
 use transport::ChannelBindings;
@@ -39,23 +39,36 @@ pub(super) async fn connect(
     headers: HeaderMap,
     upgrade: Result<WebSocketUpgrade, WebSocketUpgradeRejection>,
 ) -> Response {
+    let attempt = state
+        .clients
+        .begin_connection(ClientTransport::WebSocket, client.address.ip());
     let Ok(upgrade) = upgrade else {
+        attempt.fail_with(LoginFailure::BadHttpRequest, "not a WebSocket handshake");
         return upgrade_required();
     };
     if !state.is_origin_allowed(&headers) {
+        origins::note_forbidden(&attempt, &headers);
         return origins::forbidden();
     }
     let upgrade = upgrade.protocols([SUBPROTOCOL]);
     if upgrade.selected_protocol().is_none() {
+        attempt.fail_with(LoginFailure::BadHttpRequest, "the xmpp subprotocol is missing");
         let text = "The xmpp WebSocket subprotocol is required (RFC 7395 section 3.1).\n";
         return (StatusCode::BAD_REQUEST, text).into_response();
     }
 
     let Some(UpgradeParts { mut permit, tls }) = socket.take_upgrade_parts() else {
+        attempt.fail_with(
+            LoginFailure::BadHttpRequest,
+            "second WebSocket handshake on one connection",
+        );
         return upgrade_required();
     };
     // Behind a proxy, charge the connection to the client's IP address.
-    if client.is_forwarded() && permit.set_client(client.address.ip()).is_err() {
+    if client.is_forwarded()
+        && let Err(rejection) = permit.set_client(client.address.ip())
+    {
+        attempt.fail_limit(rejection);
         let text = "Too many connections from your IP address.\n";
         // Close the connection, since it no longer holds a permit.
         return (StatusCode::TOO_MANY_REQUESTS, [(CONNECTION, "close")], text).into_response();
@@ -63,6 +76,7 @@ pub(super) async fn connect(
 
     let peer = Peer {
         address: client.address,
+        transport: ClientTransport::WebSocket,
         encryption: match tls {
             _ if !client.is_encrypted => Encryption::None,
             Some(mut tls) => {
@@ -77,7 +91,10 @@ pub(super) async fn connect(
         page_origin: origins::same_origin(&headers),
     };
     let message_bytes = max_message_bytes(&state.clients.settings().limits);
+    // This applies if the client disconnects before the upgrade completes.
+    attempt.fail(LoginFailure::NoData);
     let serve = move |websocket: WebSocket| async move {
+        attempt.dismiss();
         let transport = WebSocketTransport::new(websocket, Arc::clone(&socket.meter));
         let connection = MessageConnection::new(transport, Limits::before_authentication());
         let permit = Some(Arc::new(permit));

@@ -14,6 +14,7 @@ use std::{
 
 use base::rpc::Handlers;
 use bytes::Bytes;
+use c2s::Protection;
 use cluster::{Cluster, ClusterStatus, MemberStatus, NodeId, Targets};
 use http_server::{Bosh, BoshCondition, BoshForwarder, BoshResponse, BoxFuture};
 use parking_lot::Mutex;
@@ -33,8 +34,8 @@ struct Request {
     /// Correlation ID, echoed in the response.
     id: u64,
     body: Bytes,
-    /// Whether the client's connection to the forwarding node is encrypted.
-    is_encrypted: bool,
+    /// Protection of the client's connection to the forwarding node.
+    protection: Protection,
 }
 
 /// The response to the forwarded request with the same `id`.
@@ -116,9 +117,9 @@ impl BoshForwarding {
 
     /// Handles a request forwarded by a peer and sends the response back.
     async fn handle(self: Arc<Self>, from: NodeId, request: Request) {
-        let Request { id, body, is_encrypted } = request;
+        let Request { id, body, protection } = request;
         if let Some(bosh) = self.bosh.upgrade() {
-            let mut response = bosh.handle_forwarded(body, is_encrypted).await;
+            let mut response = bosh.handle_forwarded(body, protection).await;
             if response.body.len() > MAX_RESPONSE_BYTES {
                 tracing::warn!(target: "bosh", bytes = response.body.len(), "response is too large to forward to a peer");
                 response = BoshResponse::terminated(BoshCondition::UndefinedCondition);
@@ -133,7 +134,7 @@ impl BoshForwarding {
     }
 
     /// Forwards a request to `server` and waits for the response. Returns `None` if the server is presumed to be gone.
-    async fn forward_to(&self, server: u64, body: Bytes, is_encrypted: bool) -> Option<BoshResponse> {
+    async fn forward_to(&self, server: u64, body: Bytes, protection: Protection) -> Option<BoshResponse> {
         let Some(cluster) = self.cluster() else {
             return Some(BoshResponse::try_again());
         };
@@ -151,9 +152,7 @@ impl BoshForwarding {
         let _guard = WaitGuard { forwarding: self, id };
 
         let to = Targets::Nodes(vec![node]);
-        let acks = cluster
-            .call(to, &Request { id, body, is_encrypted }, Some(TIMEOUT))
-            .await;
+        let acks = cluster.call(to, &Request { id, body, protection }, Some(TIMEOUT)).await;
         if matches!(acks.first(), Some((_, Ok(())))) {
             let mut status = cluster.watch();
             let lost = async move {
@@ -197,7 +196,7 @@ impl BoshForwarder for BoshForwarding {
         self.cluster().map_or(0, |cluster| cluster.server_id())
     }
 
-    fn forward(&self, server: u64, body: Bytes, is_encrypted: bool) -> BoxFuture<'_, Option<BoshResponse>> {
-        Box::pin(self.forward_to(server, body, is_encrypted))
+    fn forward(&self, server: u64, body: Bytes, protection: Protection) -> BoxFuture<'_, Option<BoshResponse>> {
+        Box::pin(self.forward_to(server, body, protection))
     }
 }
