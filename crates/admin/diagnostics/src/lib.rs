@@ -24,6 +24,7 @@ mod failover;
 mod limits;
 pub mod members;
 mod monitor;
+mod plaintext;
 mod ports;
 mod reachability;
 pub mod self_test;
@@ -122,6 +123,7 @@ pub async fn run(deployment: &Deployment, status: Option<&ServerStatus>) -> Vec<
     }
     if let Some(settings) = &report.settings {
         findings.extend(calls::check(&settings.read::<im::Settings>().external_services).await);
+        findings.extend(plaintext::check(&settings.read()));
         findings.extend(compliance::check(listeners, &Settings::from_values(settings), &report.domains).await);
     }
     findings.push(limits::check());
