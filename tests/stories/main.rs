@@ -8,6 +8,7 @@ mod bounces;
 mod chat;
 mod client_state;
 mod device_logout;
+mod failed_connections;
 mod fence;
 mod flow_control;
 mod hibernation;
