@@ -58,6 +58,7 @@ const EXPECTED: &[(&str, &str, Access)] = &[
     ("GET", "/hosts/{host}/strangers", ALL),
     ("PUT", "/hosts/{host}/strangers", CHANGE),
     ("GET", "/senders", ALL),
+    ("GET", "/connection-failures", ALL),
     ("POST", "/traces/search", OWNER),
     ("GET", "/accounts/{jid}/archive", ALL),
     ("POST", "/accounts/{jid}/archive/search", OWNER),

@@ -48,6 +48,7 @@ const NOUNS: &[(&str, &str, &str)] = &[
         "External components that serve their own domain, such as gateways to other networks",
         "",
     ),
+    ("connection", "Client connections that fail, and how to fix them", ""),
     ("feed", "Event feeds for API clients", ""),
     ("file", "Uploaded files", "list"),
     ("group", "Groups of accounts, which can appear in rosters", ""),

@@ -12,7 +12,9 @@ use super::{EntriesFilter, EntriesPage, NodeReport};
 use crate::{
     certificates::{CertificateAction, CertificateRejection, CertificateResponse},
     server::{JobInfo, LogFilter, LogLevelChange, LogPage},
-    sessions::{Announcement, InspectionRequest, InspectionState, SessionFilter, SessionList},
+    sessions::{
+        Announcement, FailureFilter, InspectionRequest, InspectionState, NodeFailures, SessionFilter, SessionList,
+    },
 };
 
 /// Access to the running cluster.
@@ -54,6 +56,9 @@ pub trait ClusterControl: Send + Sync {
         node: Option<u64>,
         filter: SessionFilter,
     ) -> NodeReply<'_, Vec<(u64, Result<SessionList, Text>)>>;
+
+    /// Lists the failed client connections on every node.
+    fn connection_failures(&self, filter: FailureFilter) -> NodeReplies<'_, Vec<NodeFailures>>;
 
     /// Sends a certificate management request to a peer. The outer error means that the peer did not respond.
     fn certificate_action(
@@ -230,6 +235,10 @@ impl ClusterControl for NoCluster {
         _node: Option<u64>,
         _filter: SessionFilter,
     ) -> NodeReply<'_, Vec<(u64, Result<SessionList, Text>)>> {
+        Box::pin(std::future::ready(Vec::new()))
+    }
+
+    fn connection_failures(&self, _filter: FailureFilter) -> NodeReplies<'_, Vec<NodeFailures>> {
         Box::pin(std::future::ready(Vec::new()))
     }
 

@@ -14,6 +14,7 @@ mod cluster;
 mod cluster_views;
 mod compliance;
 mod components;
+mod connection_failures;
 mod console;
 mod devices;
 mod files;

@@ -9,7 +9,7 @@ mod requests;
 pub(crate) use bosh::BoshForwarding;
 pub(crate) use operations::LocalCluster;
 pub(crate) use options::options;
-pub(crate) use requests::{register_backup_rpcs, register_job_rpcs};
+pub(crate) use requests::{register_backup_rpcs, register_connection_failure_rpcs, register_job_rpcs};
 
 use std::sync::Arc;
 

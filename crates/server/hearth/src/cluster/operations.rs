@@ -13,15 +13,17 @@ use ops::{
         LocalClusterState, NodeReplies, NodeReply, NodeReport, RejectedNode,
     },
     server::{JobInfo, LogFilter, LogLevelChange, LogPage},
-    sessions::{Announcement, InspectionRequest, InspectionState, SessionFilter, SessionList},
+    sessions::{
+        Announcement, FailureFilter, InspectionRequest, InspectionState, NodeFailures, SessionFilter, SessionList,
+    },
 };
 use storage::NodeStatus;
 
 use super::{
     drain::Drain,
     requests::{
-        Announce, GetBackupPart, GetCaches, GetEntries, GetJobs, GetLog, GetReport, GetSessions, Inspect,
-        ManageCertificates, OverrideLogLevel, cache_infos,
+        Announce, GetBackupPart, GetCaches, GetConnectionFailures, GetEntries, GetJobs, GetLog, GetReport, GetSessions,
+        Inspect, ManageCertificates, OverrideLogLevel, cache_infos,
     },
 };
 use crate::latency::LatencyMonitor;
@@ -147,6 +149,10 @@ impl ClusterControl for LocalCluster {
         filter: SessionFilter,
     ) -> NodeReply<'_, Vec<(u64, Result<SessionList, Text>)>> {
         Box::pin(async move { self.call(node, &GetSessions(filter), PAGE_TIMEOUT).await })
+    }
+
+    fn connection_failures(&self, filter: FailureFilter) -> NodeReplies<'_, Vec<NodeFailures>> {
+        Box::pin(async move { self.call(None, &GetConnectionFailures(filter), PAGE_TIMEOUT).await })
     }
 
     fn certificate_action(

@@ -10,7 +10,10 @@ use ops::{
     certificates::{CertificateAction, CertificateRejection, CertificateResponse},
     cluster::{BackupPart, CacheInfo, EntriesFilter, EntriesPage, EntryInfo, NodeReport},
     server::{JobInfo, LogFilter, LogLevelChange, LogPage},
-    sessions::{Announcement, InspectionRequest, InspectionState, LocalSessions, SessionFilter, SessionList},
+    sessions::{
+        Announcement, FailureFilter, InspectionRequest, InspectionState, LocalSessions, NodeFailures, SessionFilter,
+        SessionList,
+    },
 };
 use router::Router;
 use serde::{Deserialize, Serialize};
@@ -20,6 +23,7 @@ use crate::node_metrics::MetricsCollector;
 base::rpc::requests! {
     "hearth.caches": GetCaches => Vec<CacheInfo>;
     "hearth.sessions": GetSessions => SessionList;
+    "hearth.connection-failures": GetConnectionFailures => Vec<NodeFailures>;
     "hearth.report": GetReport => NodeReport;
     "hearth.entries": GetEntries => Option<EntriesPage>;
     "hearth.announce": Announce => u64;
@@ -38,6 +42,17 @@ pub(super) struct GetCaches;
 /// Requests the node's sessions that match a filter.
 #[derive(Serialize, Deserialize)]
 pub(super) struct GetSessions(pub(super) SessionFilter);
+
+/// Requests the node's failed client connections that match a filter.
+#[derive(Serialize, Deserialize)]
+pub(super) struct GetConnectionFailures(pub(super) FailureFilter);
+
+pub(crate) fn register_connection_failure_rpcs(handlers: &Handlers, authenticator: auth::Authenticator) {
+    handlers.register(move |_, GetConnectionFailures(filter)| {
+        let failures = ops::sessions::list_local_failures(&authenticator.failed_connections(), &filter);
+        std::future::ready(Ok(failures))
+    });
+}
 
 /// Requests the node's current metrics, plus recent samples if `include_recent` is set.
 #[derive(Serialize, Deserialize)]

@@ -13,7 +13,7 @@ const GROUPS: &[(&str, &str)] = &[
     ("Administrators", "admin token"),
     ("Chat", "room message announce archive compliance file pubsub"),
     ("Spam and abuse", "report sender stranger blocklist rule lockout"),
-    ("Connections", "cluster s2s component calls mail"),
+    ("Connections", "connection cluster s2s component calls mail"),
     ("Integrations", "webhook feed hook"),
     ("Backup, import", "backup restore import"),
     ("Shell", "commands completions man-pages help"),

@@ -63,6 +63,7 @@ impl Node {
         let job_runner = base::jobs::Runner::default();
         cluster::register_job_rpcs(&pending_node.rpc, job_runner.clone());
         cluster::register_backup_rpcs(&pending_node.rpc, persistence.storage.clone());
+        cluster::register_connection_failure_rpcs(&pending_node.rpc, xmpp.server.authenticator.clone());
         let bosh_forwarding = BoshForwarding::register(&pending_node.rpc, &xmpp.bosh);
 
         let core = pending_node.start(platform, options).await?;

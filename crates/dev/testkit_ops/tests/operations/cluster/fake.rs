@@ -18,7 +18,10 @@ use ops::{
         NodeReply, NodeReport,
     },
     server::{LogFilter, LogLevelChange, LogPage},
-    sessions::{Announcement, InspectionRequest, InspectionState, SessionFilter, SessionList, list_local},
+    sessions::{
+        Announcement, FailureFilter, InspectionRequest, InspectionState, NodeFailures, SessionFilter, SessionList,
+        list_local, list_local_failures,
+    },
 };
 use storage::NodeStatus;
 
@@ -35,6 +38,8 @@ pub(crate) struct FakeCluster {
     pub(crate) cleared_lockouts: Mutex<Vec<IpAddr>>,
     pub(crate) announced: Mutex<Vec<(Option<u64>, Announcement)>>,
     pub(crate) inspected: Mutex<Vec<InspectionRequest>>,
+    /// The failed connections of the nodes from ID 1 up. The next node times out.
+    pub(crate) failed_connections: Mutex<Vec<auth::FailureSnapshot>>,
     pub(crate) log_level_changes: Mutex<Vec<(u64, LogLevelChange)>>,
 }
 
@@ -128,6 +133,13 @@ impl ClusterControl for FakeCluster {
         let mut replies = vec![(1, Ok(all_sessions)), (2, Ok(SessionList::default())), (3, timed_out())];
         replies.retain(|(number, _)| node.is_none_or(|node| node == *number));
         Box::pin(ready(replies))
+    }
+
+    fn connection_failures(&self, filter: FailureFilter) -> NodeReplies<'_, Vec<NodeFailures>> {
+        let snapshots = self.failed_connections.lock().unwrap();
+        let replies = snapshots.iter().map(|node| Ok(list_local_failures(node, &filter)));
+        let replies = replies.chain([Err(text!("the request timed out"))]);
+        Box::pin(ready((1..).zip(replies).collect()))
     }
 
     fn certificate_action(
