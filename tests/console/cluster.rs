@@ -228,6 +228,28 @@ async fn disabling_clustering_requires_confirmation() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn failed_connections_are_merged_across_nodes() -> Result<()> {
+    let fleet = Fleet::start().await?;
+    for node in &fleet.nodes[1..] {
+        crate::connection_failures::abandon_login(node, DOMAIN, "owner").await;
+    }
+    tokio::task::block_in_place(|| {
+        let mut first = fleet.logged_in(0);
+        first.post("/", "/cluster/switch", &[("to", "on")]);
+        let time_limit = Duration::from_secs(30);
+        let page = "/connection-failures?account=owner";
+        until(&mut first, "/cluster", "one of 3 members", time_limit)?;
+        until(&mut first, page, "2 failed connections", time_limit)?;
+
+        fleet.signal(2, Signal::SIGSTOP)?;
+        let incomplete = first.get(page);
+        fleet.signal(2, Signal::SIGCONT)?;
+        incomplete.says(200, "unreachable nodes: n3");
+        Ok(())
+    })
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn pages_load_while_node_is_paused_and_logins_work_on_all_nodes() -> Result<()> {
     let fleet = Fleet::start().await?;
     for name in ["here", "there"] {

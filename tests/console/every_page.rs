@@ -30,6 +30,7 @@ const PAGES: &[(&str, &str)] = &[
     ("held", "/accounts/juliet@localhost/held"),
     ("abuse", "/abuse"),
     ("trace", "/trace"),
+    ("connection-failures", "/connection-failures"),
     ("strangers", "/abuse/strangers"),
     ("archive", "/accounts/juliet@localhost/archive"),
     ("vcard", "/accounts/juliet@localhost/vcard"),

@@ -67,6 +67,7 @@ mod chromium;
 mod clock;
 mod cluster;
 mod commands;
+mod connection_failures;
 mod corpus;
 mod database;
 mod deprecated_names;

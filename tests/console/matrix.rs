@@ -57,6 +57,7 @@ const EXPECTED: &[(&str, &str, Access)] = &[
     ("POST", "/accounts/{address}/held/release", CHANGE),
     ("POST", "/accounts/{address}/held/discard", CHANGE),
     ("GET", "/abuse", ALL),
+    ("GET", "/connection-failures", ALL),
     ("GET", "/trace", OWNER),
     ("POST", "/trace/search", OWNER),
     ("GET", "/abuse/strangers", ALL),

@@ -54,6 +54,10 @@ const CHAPTERS: &[(&str, &str)] = &[
     ),
     ("/accounts", "accounts.html#create-lock-and-delete-accounts"),
     ("/administrators", "accounts.html#administrator-roles-and-permissions"),
+    (
+        "/connection-failures",
+        "troubleshooting.html#find-clients-that-cannot-connect",
+    ),
     ("/trace", "troubleshooting.html#trace-a-missing-message"),
     ("/audit", "accounts.html#audit-log"),
     ("/blocklist", "public-server.html#block-jids-and-domains"),

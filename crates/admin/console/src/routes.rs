@@ -117,6 +117,7 @@ fn routes() -> Vec<Route> {
         pages::tokens::routes(),
         pages::trace::routes(),
         pages::lockouts::routes(),
+        pages::connection_failures::routes(),
         pages::database::routes(),
         pages::backups::routes(),
         pages::jobs::routes(),

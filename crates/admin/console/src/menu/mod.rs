@@ -52,7 +52,11 @@ const USERS: &[Section] = &[
     Section {
         label: Label("Sessions"),
         icon: "M8 3h8l1 1v16l-1 1H8l-1-1V4zM11 17.5h2",
-        pages: &[("/sessions", Label("Sessions")), ("/trace", Label("Delivery trace"))],
+        pages: &[
+            ("/sessions", Label("Sessions")),
+            ("/connection-failures", Label("Failed connections")),
+            ("/trace", Label("Delivery trace")),
+        ],
     },
     Section {
         label: Label("Chat rooms"),

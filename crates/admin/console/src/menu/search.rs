@@ -60,6 +60,10 @@ const KEYWORDS: &[Page] = &[
     ),
     ("/files", Label("uploads pictures attachments images media##search")),
     (
+        "/connection-failures",
+        Label("client app script bot cannot connect failed login error tls handshake sasl troubleshooting##search"),
+    ),
+    (
         "/trace",
         Label(
             "trace lost missing messages not delivered did not arrive late push notification phone ring where is \
@@ -263,6 +267,7 @@ mod tests {
             ("who is spamming us", "/abuse"),
             ("why is a webhook late", "/integrations"),
             ("phone did not ring", "/trace"),
+            ("app cannot connect", "/connection-failures"),
             ("slow server", "/cluster"),
             ("invite colleague", "/invitations"),
             ("backup", "/backups"),

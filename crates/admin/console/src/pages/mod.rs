@@ -27,6 +27,7 @@ pub(crate) mod cluster;
 pub(crate) mod cluster_history;
 pub(crate) mod compliance;
 pub(crate) mod components;
+pub(crate) mod connection_failures;
 pub(crate) mod contacts;
 pub(crate) mod database;
 pub(crate) mod destroyed_rooms;
