@@ -3,7 +3,7 @@
 //!
 //! - `wake`: decides which devices a stanza wakes
 //! - `absent_members`: wakes room members who have not joined the room
-//! - `notifications`: handles requests to enable push, and notifies push services
+//! - `notifications`: handles requests to enable push, and notifies push services or publishes push events
 //! - `registrations`: associates push registrations with sessions
 //! - `hibernation`: runs hibernating sessions, stores them in the database, and restores them when their node goes down
 //! - `hooks`: dispatches router events to the other modules

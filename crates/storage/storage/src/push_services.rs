@@ -22,7 +22,7 @@ pub struct PushRegistration {
     pub id: PushRegistrationId,
     /// JID of the push service.
     pub service: String,
-    /// The client's PubSub node on the push service.
+    /// The client's PubSub node on the push service, or its device token if that service is the account's host.
     pub node: String,
     /// The client's resource.
     pub resource: String,
@@ -59,7 +59,7 @@ pub struct PushDevice<'a> {
 }
 
 impl fmt::Debug for PushRegistration {
-    /// Omits the options, to keep secrets out of logs.
+    /// Omits the node and options, to keep secrets out of logs.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("PushRegistration")
             .field("id", &self.id)

@@ -2,6 +2,7 @@
 
 mod events;
 mod hooks;
+mod push;
 mod rules;
 mod sending;
 

@@ -313,6 +313,12 @@ impl Page {
             .find(|device| device.resource == registration.resource);
         device.map_or(&registration.resource, Device::title)
     }
+
+    /// Returns whether a registration with the account's own host failed because nobody subscribes to its events.
+    fn lacks_subscriber(&self, registration: &PushRegistration) -> bool {
+        let host = self.account.jid.split_once('@').map(|(_, host)| host);
+        host == Some(registration.service.as_str()) && registration.error.as_deref() == Some("service-unavailable")
+    }
 }
 
 /// Returns troubleshooting advice for a push error, which is either a stanza error condition or free text.

@@ -65,6 +65,10 @@ const EVENT_TYPES: Options = &[
     ("session.*", Label("Logins and logouts")),
     ("message.sent", Label("All messages between users")),
     ("message.offline", Label("Messages to offline users")),
+    (
+        "push.*",
+        Label("Push notifications for your own app, with device tokens"),
+    ),
     ("room.*", Label("Chat rooms and their messages")),
     ("report.*", Label("Reports")),
     ("file.*", Label("Files")),

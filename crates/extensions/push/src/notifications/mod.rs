@@ -1,8 +1,10 @@
 //! XEP-0357: Push Notifications. Stores clients' push registrations and notifies their push services.
 //!
 //! The `wake` module decides which devices to notify, and describes the triggering message in an `Alert`. Each device
-//! is represented by its registration, a `PushRegistration`.
+//! is represented by its registration, a `PushRegistration`. `notify` sends the notifications, as IQs to a push service
+//! or, through `event`, to webhooks and feeds.
 
+mod event;
 mod notify;
 mod strangers;
 mod tasks;
@@ -99,9 +101,8 @@ impl Feature for Notifications {
         }
         let account = errors::require_account(request)?;
         let parsed = PushRequest::parse(&request.payload)?;
-        if matches!(&parsed, PushRequest::Enable { service, .. } if !is_valid_push_service(&request.cx, service)) {
-            let text = "this JID cannot be a push service; specify the app's push service, without a resource";
-            return Err(StanzaError::with_text(Condition::NotAllowed, text));
+        if let PushRequest::Enable { service, node, .. } = &parsed {
+            check_registration(&request.cx, account, service, node)?;
         }
 
         let result = Devices::from_router(request.cx.router())
@@ -190,7 +191,21 @@ fn is_gateway_stranger(cx: &Context, account: &Account, author: &Jid) -> bool {
         && !account.has_contact(author.bare_str())
 }
 
-/// Returns whether `jid` is acceptable as a push service.
+/// Checks that notifications can be sent for a new registration.
+fn check_registration(cx: &Context, account: &Account, service: &Jid, node: &str) -> Result<(), StanzaError> {
+    let is_own_host = event::is_own_host(account, service.as_str());
+    if is_own_host && node.is_empty() {
+        let text = "specify the device token as the node";
+        return Err(StanzaError::with_text(Condition::BadRequest, text));
+    }
+    if !is_own_host && !is_valid_push_service(cx, service) {
+        let text = "this JID cannot be a push service; specify the app's push service, without a resource";
+        return Err(StanzaError::with_text(Condition::NotAllowed, text));
+    }
+    Ok(())
+}
+
+/// Returns whether notification IQs may be sent to `jid`.
 ///
 /// Notifications are sent from the virtual host's JID, which all local entities trust. A user must therefore not be
 /// able to direct them at a client, either directly or through a room.

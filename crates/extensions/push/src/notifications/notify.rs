@@ -10,11 +10,11 @@ use router::{Account, Context, RequestError, Step, Trace, WorkGuard};
 use storage::{PushRegistration, PushRegistrationId};
 use tokio::time::{Instant, timeout};
 
-use super::{is_valid_push_service, tasks::Tasks};
+use super::{event, is_valid_push_service, tasks::Tasks};
 use crate::Devices;
 
 /// Time allowed for a push service to respond.
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
+pub(super) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Maximum time that a queued notification waits for the response to the previous one. The same limit applies to
 /// waiting for that response to be written to the database.
 const MAX_WAIT: Duration = Duration::from_millis(500);
@@ -82,17 +82,25 @@ impl Notifier {
     /// Sends a notification and returns the outcome, or `None` if the service is slow and another notification is
     /// waiting.
     async fn send(&self, summary: &Summary, is_next_due: impl Fn() -> bool) -> Option<Result<(), RequestError>> {
-        let Some(notification) = self.notification(summary) else {
-            return Some(Err(RequestError::Rejected(Condition::JidMalformed.into())));
-        };
-        let mut request = pin!(self.cx.request(notification, RESPONSE_TIMEOUT));
+        let mut request = pin!(self.request(summary));
         loop {
             match timeout(MAX_WAIT, &mut request).await {
-                Ok(response) => return Some(response.map(|_| ())),
+                Ok(response) => return Some(response),
                 Err(_) if is_next_due() => return None,
                 Err(_) => {}
             }
         }
+    }
+
+    /// Submits a notification to the push service or the event log, and waits until it is accepted.
+    async fn request(&self, summary: &Summary) -> Result<(), RequestError> {
+        if event::is_own_host(&self.account, &self.device.service) {
+            return event::publish(self.cx.storage(), &self.account, &self.device, summary).await;
+        }
+        let Some(notification) = self.notification(summary) else {
+            return Err(RequestError::Rejected(Condition::JidMalformed.into()));
+        };
+        self.cx.request(notification, RESPONSE_TIMEOUT).await.map(|_| ())
     }
 
     /// Builds the notification IQ. Returns `None` if the stored JID is no longer acceptable as a push service.

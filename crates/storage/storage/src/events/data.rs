@@ -1,5 +1,7 @@
 //! Event payloads.
 
+use std::collections::BTreeMap;
+
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -51,6 +53,22 @@ data! {
         pub id: Option<String>,
         /// The stanza ID (XEP-0359) in the recipient's account, if the message was stored there.
         pub stanza_id: Option<String>,
+    }
+
+    /// A push notification for one device.
+    PushData [jid] {
+        /// Bare JID of the account that the device belongs to.
+        pub jid: String,
+        /// The resource of the device's current or most recent session.
+        pub resource: String,
+        /// The device token, which the app registered as its push node (XEP-0357). Treat it as a secret.
+        pub token: String,
+        /// The publish options that the app registered, with the first value of each field.
+        pub options: BTreeMap<String, String>,
+        /// Number of messages that this notification covers.
+        pub message_count: u32,
+        /// Sender of the latest message. Null unless the `push.sender` property is enabled.
+        pub sender: Option<String>,
     }
 
     /// A room.
@@ -149,10 +167,10 @@ data! {
 #[schema(as = MessageContent)]
 pub struct Content {
     /// The message body, with each language on its own line. For an encrypted message, this is only a notice that it is
-    /// encrypted.
+    /// encrypted. In `push.requested`, it is the text that the `push.message_text` property allows.
     pub body: Option<String>,
     /// The message subject.
     pub subject: Option<String>,
-    /// The complete stanza.
+    /// The complete stanza. Empty in `push.requested`.
     pub xml: String,
 }

@@ -33,22 +33,25 @@ pub struct Filter {
 }
 
 impl EventTypes {
-    /// Returns the types that match `pattern`: a single type (`room.created`), a category (`room.*`) or everything
-    /// (`*`).
+    /// Returns the types that match `pattern`: a single type (`room.created`), a category (`room.*`) or `*`, which
+    /// matches every type that carries no secrets.
     #[must_use]
     pub fn matching(pattern: &str) -> Self {
-        let prefix = pattern
-            .strip_suffix('*')
-            .filter(|stem| stem.is_empty() || stem.ends_with('.'));
-        let matches_pattern = |name: &str| prefix.map_or(name == pattern, |prefix| name.starts_with(prefix));
-        let types = EventType::ALL.iter().filter(|kind| matches_pattern(kind.name()));
+        let types = EventType::ALL.iter().filter(|kind| match pattern.strip_suffix('*') {
+            // A subscriber must ask for device tokens by name, or an upgrade would start sending them to every audit log.
+            Some("") => **kind != EventType::PushRequested,
+            Some(prefix) => prefix.ends_with('.') && kind.name().starts_with(prefix),
+            None => kind.name() == pattern,
+        });
         Self(types.fold(0, |all, kind| all | 1 << *kind as u32))
     }
 
     /// Removes the types that reveal who is messaging whom.
     #[must_use]
     pub fn without_messages(self) -> Self {
-        Self(self.0 & !(Self::matching("message.*").0 | Self::matching("room.message").0))
+        let patterns = ["message.*", "room.message", "push.*"];
+        let messages: Self = patterns.into_iter().map(Self::matching).collect();
+        Self(self.0 & !messages.0)
     }
 
     /// Returns whether `kind` is in the set.
@@ -87,7 +90,8 @@ mod tests {
         for (pattern, count) in [
             ("message.sent", 1),
             ("message.*", 2),
-            ("*", EventType::ALL.len()),
+            ("push.*", 1),
+            ("*", EventType::ALL.len() - 1),
             ("message", 0),
             ("mess*", 0),
             ("", 0),

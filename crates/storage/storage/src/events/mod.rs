@@ -108,6 +108,9 @@ event_types! {
     MessageSent(MessageData) = "message.sent",
     /// A message was stored for an offline user.
     MessageOffline(MessageData) = "message.offline",
+    /// A device that registered its token with the host must be woken by a push notification. Because the event
+    /// contains that token, `*` does not match it.
+    PushRequested(PushData) = "push.requested",
     /// A room was created.
     RoomCreated(RoomData) = "room.created",
     /// A user joined a room.

@@ -17,6 +17,7 @@ mod node_loss;
 mod offline;
 mod order;
 mod push;
+mod push_events;
 mod rejoin;
 mod remote_servers;
 mod resync;
