@@ -250,8 +250,9 @@ fn redacted_xml(stanza: &Stanza, shows_text: bool) -> String {
 /// secret element.
 fn redact_secrets(element: &mut Element, is_secret: bool, shows_text: bool) {
     let is_secret = is_secret || holds_secret(element);
+    let is_push_request = is_push_request(element);
     for (name, value) in &mut element.attributes {
-        if matches!(name.as_str(), "password" | "token") {
+        if matches!(name.as_str(), "password" | "token") || (is_push_request && name.as_str() == "node") {
             *value = MASK.into();
         }
     }
@@ -269,13 +270,19 @@ fn redact_secrets(element: &mut Element, is_secret: bool, shows_text: bool) {
     }
 }
 
-/// Returns whether an element's text is secret: an account or room password, including in a data form (XEP-0004).
+/// Returns whether an element's text is secret: an account or room password, including in a data form (XEP-0004), or the
+/// options of a push registration.
 fn holds_secret(element: &Element) -> bool {
     let is_secret_field = || {
         let var = element.get("var").unwrap_or_default();
         element.get("type") == Some("text-private") || var.contains("password") || var.contains("secret")
     };
-    element.name == "password" || (element.is("field", ns::DATA_FORMS) && is_secret_field())
+    element.name == "password" || is_push_request(element) || (element.is("field", ns::DATA_FORMS) && is_secret_field())
+}
+
+/// Returns whether an element enables or disables push (XEP-0357). Its node and options may hold a device token.
+fn is_push_request(element: &Element) -> bool {
+    element.is("enable", ns::PUSH) || element.is("disable", ns::PUSH)
 }
 
 #[cfg(test)]
@@ -322,6 +329,18 @@ mod tests {
                     <field var='muc#roomconfig_roomsecret'><value>sesame</value></field>\
                     <field var='pin' type='text-private'><value>sesame</value></field></x></command></iq>";
         check(form, true, &["romeo", MASK], &["sesame"]);
+    }
+
+    #[test]
+    fn device_tokens_are_always_masked() {
+        for request in ["enable", "disable"] {
+            let iq = format!(
+                "<iq xmlns='jabber:client' type='set' id='1'>\
+                 <{request} xmlns='urn:xmpp:push:0' jid='example.org' node='t0k'><x xmlns='jabber:x:data' type='submit'>\
+                 <field var='voip'><value>t0k</value></field></x></{request}></iq>"
+            );
+            check(&iq, true, &["example.org", MASK], &["t0k"]);
+        }
     }
 
     #[test]
