@@ -14,7 +14,7 @@ use crate::{
 /// A browser that shows the web client, and the JID of its logged-in user.
 pub(crate) type Chatter<'a> = (&'a Chromium, &'a str);
 
-const ROOM_FIELD: &str = "converse-add-muc-modal input[name=chatroom]";
+pub(crate) const ROOM_FIELD: &str = "converse-add-muc-modal input[name=chatroom]";
 
 /// Has the first user add the second, who accepts. On return, each sees the other online and their chat is open.
 pub(crate) async fn become_contacts(
@@ -84,6 +84,11 @@ fn chat_selector(jid: &str) -> String {
     format!(":is(converse-chat, converse-muc)[jid='{jid}']")
 }
 
+/// Returns the CSS selector for the field in which a dialog asks for a person.
+fn person_field(dialog: &str) -> String {
+    format!("{dialog} input:is([name=jid], [name=invitee_jids])")
+}
+
 impl Chromium {
     /// Logs in to the web client, whose form must be prefilled with `jid`.
     pub(crate) async fn log_in_to_chat(&self, jid: &str) -> Result<()> {
@@ -131,10 +136,44 @@ impl Chromium {
         self.until_selector("body:not(:has(.room-access))").await
     }
 
+    /// Waits until the join dialog suggests `nickname`.
+    pub(crate) async fn until_nickname_suggested(&self, nickname: &str) -> Result<()> {
+        let read = "return document.querySelector('converse-add-muc-modal [name=nickname]').value";
+        let start_time = Instant::now();
+        while self.page.execute(read, Vec::new()).await? != json!(nickname) {
+            ensure!(start_time.elapsed() < TIMEOUT, "{nickname} was not suggested");
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+        Ok(())
+    }
+
+    /// Types into a dialog's field for a person, and returns the suggestions.
+    pub(crate) async fn find_people(&self, dialog: &str, text: &str) -> Result<Vec<String>> {
+        self.type_when_ready(&person_field(dialog), text).await?;
+        let suggestions = format!("{dialog} .suggestion-box__results:not([hidden]) li");
+        self.until_selector(&suggestions).await?;
+        let read = "return Array.from(document.querySelectorAll(arguments[0]), (item) => item.textContent)";
+        let labels = self.page.execute(read, vec![json!(suggestions)]).await?;
+        Ok(serde_json::from_value(labels)?)
+    }
+
+    /// Searches for `text` in a dialog, accepts the first suggestion with Enter, and submits the dialog.
+    pub(crate) async fn pick_person(&self, dialog: &str, text: &str) -> Result<()> {
+        self.find_people(dialog, text).await?;
+        let field = self.page.find(Locator::Css(&person_field(dialog))).await?;
+        field.send_keys(&Key::Enter).await?;
+        self.click(&format!("{dialog} [type=submit]")).await?;
+        self.until_selector(&format!("body:not(:has({dialog}))")).await
+    }
+
+    pub(crate) async fn open_invite_dialog(&self) -> Result<()> {
+        self.click("converse-muc-occupants .dropdown-toggle").await?;
+        self.click("converse-muc-occupants .open-invite-modal").await
+    }
+
     /// Invites a user to the open room.
     pub(crate) async fn invite_to_room(&self, jid: &str) -> Result<()> {
-        self.click("converse-muc-occupants .dropdown-toggle").await?;
-        self.click("converse-muc-occupants .open-invite-modal").await?;
+        self.open_invite_dialog().await?;
         self.type_when_ready("converse-muc-invite-modal input[name=invitee_jids]", jid)
             .await?;
         self.click("converse-muc-invite-modal [type=submit]").await?;

@@ -309,6 +309,14 @@ impl Chromium {
         Ok(())
     }
 
+    /// Saves a screenshot if `HEARTH_SCREENSHOTS` is set.
+    pub(crate) async fn screenshot_if_requested(&self, name: &str) -> Result<()> {
+        if std::env::var_os("HEARTH_SCREENSHOTS").is_some() {
+            self.save_screenshot(name).await?;
+        }
+        Ok(())
+    }
+
     async fn save_screenshot(&self, name: &str) -> Result<()> {
         let directory = Path::new(env!("CARGO_TARGET_TMPDIR")).join("console");
         fs::create_dir_all(&directory)?;

@@ -1,4 +1,4 @@
-// Configures and starts the web client. Converse.js and contacts.js must be loaded first.
+// Configures and starts the web client. Converse.js, contacts.js and people.js must be loaded first.
 // After SSO or a login handoff from another page, the dataset includes a JID and a per-browser password.
 const { domain, files, language, uploads, jid, password, csrf, usersMayInvite } = document.body.dataset;
 const query = new URLSearchParams(location.search);
@@ -188,7 +188,7 @@ converse.plugins.add("hearth", {
 });
 
 converse.initialize({
-  whitelisted_plugins: ["hearth-contacts", "hearth"],
+  whitelisted_plugins: ["hearth-contacts", "hearth-people", "hearth"],
   assets_path: files,
   websocket_url: `${location.protocol === "https:" ? "wss" : "ws"}://${location.host}/ws`,
   discover_connection_methods: false,

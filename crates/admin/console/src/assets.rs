@@ -1,11 +1,11 @@
 //! Stylesheets, scripts and the icon, embedded in the binary and served under content-hashed paths.
 
-use std::sync::LazyLock;
+use std::sync::{LazyLock, OnceLock};
 
 use axum::{
     extract::Path,
     http::{
-        StatusCode,
+        HeaderMap, StatusCode,
         header::{CACHE_CONTROL, CONTENT_TYPE},
     },
     response::{IntoResponse, Response},
@@ -13,13 +13,15 @@ use axum::{
 use data_encoding::HEXLOWER;
 use sha2::{Digest, Sha256};
 
+use crate::compression::Variants;
+
 struct Asset {
     name: &'static str,
     content_type: &'static str,
     bytes: &'static [u8],
 }
 
-const ASSETS: [Asset; 8] = [
+const ASSETS: [Asset; 9] = [
     Asset {
         name: "console.css",
         content_type: "text/css; charset=utf-8",
@@ -60,13 +62,21 @@ const ASSETS: [Asset; 8] = [
         content_type: "text/javascript; charset=utf-8",
         bytes: include_bytes!("../../../../web/assets/contacts.js"),
     },
+    Asset {
+        name: "people.js",
+        content_type: "text/javascript; charset=utf-8",
+        bytes: include_bytes!("../../../../web/assets/people.js"),
+    },
 ];
 
 /// `Cache-Control` value for files whose path changes whenever their content does.
 pub(crate) const CACHE_FOREVER: &str = "public, max-age=31536000, immutable";
 
 /// URL paths, in the same order as `ASSETS`.
-static PATHS: LazyLock<[String; 8]> = LazyLock::new(|| ASSETS.each_ref().map(hashed_path));
+static PATHS: LazyLock<[String; ASSETS.len()]> = LazyLock::new(|| ASSETS.each_ref().map(hashed_path));
+
+/// Compressed variants, in the same order as `ASSETS`. Each is computed on its first request.
+static VARIANTS: [OnceLock<Variants>; ASSETS.len()] = [const { OnceLock::new() }; ASSETS.len()];
 
 /// Returns the path of the main stylesheet.
 pub(crate) fn style() -> &'static str {
@@ -108,21 +118,24 @@ pub(crate) fn contacts_script() -> &'static str {
     &PATHS[7]
 }
 
+/// Returns the path of the web client plugin that finds people and shows their names.
+pub(crate) fn people_script() -> &'static str {
+    &PATHS[8]
+}
+
 fn hashed_path(asset: &Asset) -> String {
     let version = HEXLOWER.encode(&Sha256::digest(asset.bytes)[..8]);
     format!("/assets/{version}/{}", asset.name)
 }
 
 /// Serves `/assets/{version}/{name}`.
-pub(crate) async fn serve(Path((version, name)): Path<(String, String)>) -> Response {
+pub(crate) async fn serve(Path((version, name)): Path<(String, String)>, request: HeaderMap) -> Response {
     let path = format!("/assets/{version}/{name}");
-    let found = PATHS.iter().zip(&ASSETS).find(|(asset_path, _)| **asset_path == path);
-    match found {
-        Some((_, asset)) => (
-            [(CONTENT_TYPE, asset.content_type), (CACHE_CONTROL, CACHE_FOREVER)],
-            asset.bytes,
-        )
-            .into_response(),
-        None => StatusCode::NOT_FOUND.into_response(),
-    }
+    let Some(index) = PATHS.iter().position(|asset_path| *asset_path == path) else {
+        return StatusCode::NOT_FOUND.into_response();
+    };
+    let asset = &ASSETS[index];
+    let variants = VARIANTS[index].get_or_init(|| Variants::new(asset.bytes));
+    let headers = [(CONTENT_TYPE, asset.content_type), (CACHE_CONTROL, CACHE_FOREVER)];
+    (headers, variants.respond(&request, asset.bytes)).into_response()
 }

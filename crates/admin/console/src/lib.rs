@@ -8,7 +8,7 @@
 //! - `reauth`, `pending_form`: re-authentication for sensitive actions, and recovery of forms whose login expired.
 //! - `frame`, `menu`, `event_stream`, `language`: shared layout, live updates and localization.
 //! - `topics`, `setting_field`, `setting_units`: property forms.
-//! - `assets`, `static_files`: files embedded in the binary, and files installed on disk.
+//! - `assets`, `static_files`, `compression`: files embedded in the binary, files installed on disk, and gzip for both.
 //! - `invite`, `self_service`, `chat`, `start_page`: invitations, account portal, web client and landing page.
 //! - `sso`: single sign-on (SSO) for administrators and users.
 
@@ -19,6 +19,7 @@ mod chart;
 mod chat;
 mod chat_apps;
 mod cluster_diagram;
+mod compression;
 mod cookies;
 mod error_page;
 mod event_stream;

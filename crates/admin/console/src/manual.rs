@@ -4,7 +4,7 @@
 use axum::{
     extract::{Path, State},
     http::{
-        StatusCode,
+        HeaderMap, StatusCode,
         header::{CACHE_CONTROL, CONTENT_SECURITY_POLICY, X_FRAME_OPTIONS},
     },
     response::{Html, IntoResponse, Redirect, Response},
@@ -157,12 +157,12 @@ pub(crate) async fn first_page() -> Redirect {
 }
 
 /// Serves `/manual/{*path}`.
-pub(crate) async fn file(State(console): State<Console>, Path(path): Path<String>) -> Response {
+pub(crate) async fn file(State(console): State<Console>, Path(path): Path<String>, request: HeaderMap) -> Response {
     let directory = &console.manual;
     let found = if path.ends_with(".html") && static_files::is_safe_path(&path) {
         fs::read_to_string(directory.join(&path)).await.ok().map(page)
     } else {
-        static_files::serve(directory, &path, "no-cache").await
+        static_files::serve(directory, &path, "no-cache", &request).await
     };
     match found {
         Some(response) => response,

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use axum::{
     extract::{Path, State},
-    http::StatusCode,
+    http::{HeaderMap, StatusCode},
     response::{IntoResponse, Response},
 };
 use ops::web_client::WebClient;
@@ -42,11 +42,15 @@ impl InstalledClient {
 }
 
 /// Serves one of the client's files. Paths are versioned, so browsers can cache them indefinitely.
-pub(super) async fn serve(State(pages): State<ChatPages>, Path((version, path)): Path<(String, String)>) -> Response {
+pub(super) async fn serve(
+    State(pages): State<ChatPages>,
+    Path((version, path)): Path<(String, String)>,
+    request: HeaderMap,
+) -> Response {
     let client = InstalledClient::find(&pages.web_client).await;
     let Some(client) = client.filter(|client| client.version == version) else {
         return StatusCode::NOT_FOUND.into_response();
     };
-    let file = static_files::serve(&client.directory, &path, assets::CACHE_FOREVER).await;
+    let file = static_files::serve(&client.directory, &path, assets::CACHE_FOREVER, &request).await;
     file.unwrap_or_else(|| StatusCode::NOT_FOUND.into_response())
 }

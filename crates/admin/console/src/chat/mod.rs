@@ -2,8 +2,8 @@
 //! passes it the host, the WebSocket URL and the language.
 //!
 //! This module renders the page and sets its content security policy, and `files` serves the client's files.
-//! `/web/assets/chat.js` configures the client and its start screen, and `/web/assets/contacts.js` handles large
-//! rosters.
+//! `/web/assets/chat.js` configures the client and its start screen, `/web/assets/contacts.js` handles large rosters,
+//! and `/web/assets/people.js` finds people by name and shows their real names.
 
 mod files;
 
