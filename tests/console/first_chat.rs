@@ -29,7 +29,7 @@ pub(crate) async fn invite_and_chat(browser: Chromium) -> Result<usize> {
     let invitation = browser.page.find(Locator::Css("#link")).await?.text().await?;
     let phone = Chromium::start().await?;
     phone.open(&invitation).await?;
-    phone.until("All you need is your browser").await?;
+    phone.until("Create your account and chat right here").await?;
     phone.emulate(PHONE).await?;
     phone.type_into("#full-name", "Juliet Capulet").await?;
     phone.type_into("#name", "juliet").await?;

@@ -12,7 +12,7 @@ use fantoccini::{Locator, key::Key};
 use protocol::{Element, Jid, ns};
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use testkit::client::Connect;
+use testkit::client::{Client, Connect};
 use tests::support::{process::DOMAIN, tools};
 use tokio::{
     io::copy_bidirectional,
@@ -23,8 +23,8 @@ use tokio::{
 
 use crate::{
     bosh::BoshSession,
-    browser::Browser,
-    chat_client::{Chatter, become_contacts, exchange_images, meet_in_room},
+    browser::{Browser, form_encode},
+    chat_client::{Chatter, ROOM_FIELD, become_contacts, exchange_images, meet_in_room},
     chromium::{Chromium, https},
     fixture::{Fixture, OTHER, PASSWORD, eventually, home},
     invite_page::signup_form,
@@ -100,6 +100,77 @@ fn web_client_is_served_once_its_files_are_installed() -> Result<()> {
     ] {
         assert_eq!(guest.get(path).status, 404, "{path}");
     }
+    Ok(())
+}
+
+#[test]
+fn static_files_are_compressed_on_request_but_pages_never_are() -> Result<()> {
+    const GZIP: (&str, &str) = ("Accept-Encoding", "br, gzip");
+    const CLIENT: &str = "/chat/99.1.0/converse.min.js";
+    let directory = tempfile::tempdir()?;
+    write_package(directory.path())?;
+    let file = directory.path().join("dist/converse.min.js");
+    fs::write(&file, "old client;".repeat(1000))?;
+    let fixture = server_with(&directory)?;
+    let mut guest = fixture.guest()?;
+    let page = guest.send("GET", "/chat", &[GZIP], "");
+    assert_eq!((page.status, page.header("content-encoding")), (200, ""));
+    let embedded = page.body.split('"').find(|text| text.ends_with("/chat.js"));
+
+    for path in [CLIENT, embedded.context("the page does not load chat.js")?] {
+        let plain = guest.send("GET", path, &[("Accept-Encoding", "gzip;q=0")], "");
+        let compressed = guest.send("GET", path, &[GZIP], "");
+        assert_eq!(plain.header("content-encoding"), "");
+        assert_eq!(compressed.header("content-encoding"), "gzip");
+        assert!(compressed.header("content-length").parse::<usize>()? < plain.body.len() / 2);
+
+        let cached = format!("\"other\", W/{}", compressed.header("etag"));
+        let unchanged = guest.send("GET", path, &[GZIP, ("If-None-Match", &cached)], "");
+        assert_eq!((unchanged.status, unchanged.body.as_str()), (304, ""));
+        let other_coding = guest.send("GET", path, &[("If-None-Match", &cached)], "");
+        other_coding.says(200, &plain.body);
+        for response in [plain, compressed, unchanged] {
+            assert_eq!(response.header("vary"), "Accept-Encoding");
+            assert_eq!(response.header("content-type"), "text/javascript; charset=utf-8");
+            assert!(response.header("cache-control").contains("immutable"));
+        }
+    }
+
+    let before = guest.send("GET", CLIENT, &[GZIP], "");
+    let replacement = directory.path().join("replacement");
+    fs::write(&replacement, "new client;".repeat(1000))?;
+    fs::rename(replacement, file)?;
+    let after = guest.send("GET", CLIENT, &[GZIP, ("If-None-Match", before.header("etag"))], "");
+    assert_eq!(after.status, 200);
+    assert_ne!(after.body, before.body);
+    Ok(())
+}
+
+#[test]
+fn invitation_tells_phone_users_to_install_an_app() -> Result<()> {
+    const IPHONE: (&str, &str) = ("User-Agent", "Mozilla/5.0 (iPhone; CPU iPhone OS 18_6 like Mac OS X)");
+    let directory = tempfile::tempdir()?;
+    write_package(directory.path())?;
+    let fixture = server_with(&directory)?;
+    let invitation = fixture.link(&["invite", "--contact", &format!("alice@{DOMAIN}")])?;
+    let mut guest = fixture.guest()?;
+    for (language, on_phone, elsewhere) in [
+        ("en", "Without an app, your phone", "On a phone, you need a chat app"),
+        ("de", "Ohne App", "Auf dem Telefon brauchen Sie eine Chat-App"),
+        ("zh-CN", "不安装应用", "需要安装聊天应用"),
+    ] {
+        let language = ("Accept-Language", language);
+        guest
+            .send("GET", &invitation, &[language, IPHONE], "")
+            .says(200, on_phone)
+            .says(200, "id=\"create-and-chat\" class=\"quiet\"");
+        guest.send("GET", &invitation, &[language], "").says(200, elsewhere);
+    }
+
+    let form = ("Content-Type", "application/x-www-form-urlencoded");
+    let fields = form_encode(&signup_form("juliet", PASSWORD));
+    let done = guest.send("POST", &invitation, &[form, IPHONE], &fields);
+    done.says(200, "Without a chat app, your phone will not notify you");
     Ok(())
 }
 
@@ -309,11 +380,7 @@ async fn client_resumes_session_after_disconnect_and_reload() -> Result<()> {
         anyhow::Ok(fixture)
     })?;
     let addresses = fixture.server.addresses();
-    let account = alice.parse::<Jid>()?;
-    let stream = Connect::DirectTls(addresses.c2s_tls).log_in(&account, PASSWORD).await;
-    let stream = stream.map_err(|rejection| anyhow!("{rejection:?}"))?;
-    let mut other = stream.bind("x").await.map_err(|rejection| anyhow!("{rejection:?}"))?;
-    other.send_initial_presence().await;
+    let mut other = xmpp_client(&fixture, "alice").await?;
     let message = |text: &str| format!("<message type='chat' to='{juliet}'><body>{text}</body></message>");
 
     let tunnel = Tunnel::to(addresses.http.context("no HTTP listener")?).await?;
@@ -440,6 +507,143 @@ async fn new_rooms_are_persistent_and_as_private_as_their_creator_chooses() -> R
         ensure!(members.contains(&bob), "{members}");
         Ok(())
     })
+}
+
+/// Starts a server whose users have full names, and logs Juliet in to the web client.
+async fn juliet_among_named_users() -> Result<(Fixture, Chromium)> {
+    require_client()?;
+    let fixture = block_in_place(|| {
+        let fixture = Fixture::start()?;
+        for (user, host, name) in [
+            ("juliet", DOMAIN, "Juliet Capulet"),
+            ("u1", DOMAIN, "Romeo Montague"),
+            ("u2", DOMAIN, "Benvolio Montague"),
+            ("u3", DOMAIN, "Lady Montague"),
+            ("u4", DOMAIN, "王小明"),
+            ("u5", OTHER, "Lord Montague"),
+        ] {
+            let jid = format!("{user}@{host}");
+            let add = ["account", "add", &jid, "--full-name", name, "--password-stdin"];
+            fixture.server.home().hearth(&add, PASSWORD)?;
+        }
+        anyhow::Ok(fixture)
+    })?;
+    let browser = browser_of_juliet(&fixture).await?;
+    Ok((fixture, browser))
+}
+
+async fn browser_of_juliet(fixture: &Fixture) -> Result<Chromium> {
+    let juliet = format!("juliet@{DOMAIN}");
+    let browser = Chromium::start().await?;
+    let page = format!("http://{}/chat?user={juliet}", fixture.guest()?.address);
+    browser.open(&page).await?;
+    browser.log_in_to_chat(&juliet).await?;
+    Ok(browser)
+}
+
+async fn xmpp_client(fixture: &Fixture, user: &str) -> Result<Client> {
+    let account = format!("{user}@{DOMAIN}").parse::<Jid>()?;
+    let connect = Connect::DirectTls(fixture.server.addresses().c2s_tls);
+    let stream = connect.log_in(&account, PASSWORD).await;
+    let stream = stream.map_err(|rejection| anyhow!("{rejection:?}"))?;
+    let mut client = stream.bind("x").await.map_err(|rejection| anyhow!("{rejection:?}"))?;
+    client.send_initial_presence().await;
+    Ok(client)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn colleagues_are_found_and_shown_by_name_unless_hidden() -> Result<()> {
+    let (fixture, browser) = juliet_among_named_users().await?;
+    let mut lady = xmpp_client(&fixture, "u3").await?;
+    let block = format!("<block xmlns='urn:xmpp:blocking'><item jid='juliet@{DOMAIN}'/></block>");
+    lady.send_iq("set", None, &block).await;
+    let mut romeo = xmpp_client(&fixture, "u1").await?;
+    let vcard = "<vCard xmlns='vcard-temp'><FN>Romeo Montague</FN><NICKNAME>rm</NICKNAME></vCard>";
+    romeo.send_iq("set", None, vcard).await;
+
+    browser.click(".start [data-action=write]").await?;
+    let dialog = "converse-new-chat-modal";
+    let mut found = browser.find_people(dialog, "montag").await?;
+    found.sort();
+    assert_eq!(
+        found,
+        ["Benvolio Montague (u2@localhost)", "Romeo Montague (u1@localhost)"]
+    );
+    browser.screenshot_if_requested("chat.find").await?;
+    browser.pick_person(dialog, "Romeo Mon").await?;
+    browser.send_message("u1@localhost", "Wherefore").await?;
+    romeo.receive(|it| it.to_xml().contains("Wherefore")).await;
+    browser
+        .until_selector("converse-chat-heading converse-avatar[name='Romeo Montague']")
+        .await?;
+
+    browser.click(".dropdown--contacts .dropdown-toggle").await?;
+    browser.click(".add-contact").await?;
+    browser.pick_person("converse-add-contact-modal", "王").await?;
+    browser
+        .until_selector("#converse-roster [data-jid='u4@localhost'] converse-avatar[name='王小明']")
+        .await?;
+
+    let sizes = "return performance.getEntriesByType('resource')
+        .filter(({ decodedBodySize }) => decodedBodySize > 100000)
+        .map(({ encodedBodySize, decodedBodySize }) => encodedBodySize < decodedBodySize / 2)";
+    let is_compressed = browser.page.execute(sizes, Vec::new()).await?;
+    let is_compressed = is_compressed.as_array().context("no resource list")?;
+    ensure!(is_compressed.len() >= 2 && !is_compressed.contains(&json!(false)));
+    browser.check_csp().await?;
+    browser.close().await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn full_name_is_the_nickname_only_in_local_rooms() -> Result<()> {
+    let (fixture, browser) = juliet_among_named_users().await?;
+    let room = |name: &str| format!("{name}@conference.{DOMAIN}");
+    let mut romeo = xmpp_client(&fixture, "u1").await?;
+    for (name, nickname) in [("ball", "Romeo"), ("masque", "Juliet Capulet"), ("staff", "Romeo")] {
+        block_in_place(|| fixture.hearth(&["room", "create", &room(name), "--owner", "juliet@localhost"]))?;
+        let join = format!("<x xmlns='{}'/>", ns::MUC);
+        romeo
+            .send(format!("<presence to='{}/{nickname}'>{join}</presence>", room(name)))
+            .await;
+        romeo.receive_all().await;
+    }
+
+    browser.type_room_name("").await?;
+    browser.until_nickname_suggested("Juliet Capulet").await?;
+    browser.type_into(ROOM_FIELD, "ball@muc.example").await?;
+    browser.until_nickname_suggested("juliet").await?;
+    browser.type_into(ROOM_FIELD, &room("ball")).await?;
+    browser.join_room().await?;
+    browser.send_message(&room("ball"), "Good evening").await?;
+    let message = romeo.receive(|it| it.to_xml().contains("Good evening")).await;
+    assert_eq!(message.get("from"), Some(&*format!("{}/Juliet Capulet", room("ball"))));
+
+    let mut benvolio = xmpp_client(&fixture, "u2").await?;
+    browser.open_invite_dialog().await?;
+    browser.pick_person("converse-muc-invite-modal", "benv").await?;
+    benvolio.receive(|it| it.to_xml().contains(&room("ball"))).await;
+    browser.screenshot_if_requested("chat.room").await?;
+
+    // A link bypasses the dialog, and another occupant already has her name.
+    let open = format!("location.hash = 'converse/room?jid={}'", room("masque"));
+    browser.page.execute(&open, Vec::new()).await?;
+    let occupant = format!("{}/Juliet Capulet (juliet)", room("masque"));
+    romeo.receive(|it| it.get("from") == Some(&occupant)).await;
+    browser.close().await?;
+
+    // So does a bookmark that names no nickname, which the client follows at login.
+    let bookmark = format!(
+        "<pubsub xmlns='{}'><publish node='urn:xmpp:bookmarks:1'><item id='{}'>\
+         <conference xmlns='urn:xmpp:bookmarks:1' autojoin='true'/></item></publish></pubsub>",
+        ns::PUBSUB,
+        room("staff")
+    );
+    let mut other_device = xmpp_client(&fixture, "juliet").await?;
+    other_device.send_iq("set", None, &bookmark).await;
+    let browser = browser_of_juliet(&fixture).await?;
+    let occupant = format!("{}/Juliet Capulet", room("staff"));
+    romeo.receive(|it| it.get("from") == Some(&occupant)).await;
+    browser.close().await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
