@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, OnceLock};
 
-use protocol::{MessageType, Stanza, ns};
+use protocol::{MessageType, Stanza, ns, xep::mam::Version};
 use router::{Content, StanzaView};
 use serde_json::json;
 use tests::support::receiver::Receiver;
@@ -194,6 +194,51 @@ async fn occupant_at_spam_limit_can_still_speak_and_reply() {
     let question = format!("<message type='chat' to='{ROOM}/A'><body>yes?</body></message>");
     world.bob.sends(&question).await;
     assert_eq!(world.attempt(private).await, Outcome::Delivered);
+}
+
+#[tokio::test]
+async fn requested_archive_pages_of_every_version_pass_barriers() {
+    for barrier in [
+        Barrier::StrangerRejection,
+        Barrier::SpamLimit,
+        Barrier::WordRule,
+        Barrier::MaskRule,
+        Barrier::Compliance,
+    ] {
+        let mut world = World::open(Origin::Remote).await;
+        world
+            .bob
+            .sends(&format!(
+                "<message type='groupchat' to='{ROOM}'><body>history</body></message>"
+            ))
+            .await;
+        world.enable_barrier(barrier).await;
+        let archive = world.sender();
+        for namespace in Version::NAMESPACES {
+            let query = |to: &str| format!("<iq type='set' id='r' to='{to}'><query xmlns='{namespace}'/></iq>");
+            world.received().await;
+            world.bob.sends(&query(ROOM)).await;
+            let local = world.received().await;
+            assert!(
+                local.contains("history") && local.contains("</last>"),
+                "{barrier:?}: {local}"
+            );
+
+            // The cursor happens to be a forbidden word.
+            let fin = format!(
+                "<fin xmlns='{namespace}'><set xmlns='{}'><last>zebra</last></set></fin>",
+                ns::RSM
+            );
+            world.bob.sends(&query(archive)).await;
+            for payload in [Payload::MamResult.xml("hi").replace(ns::MAM, namespace), fin] {
+                world
+                    .inject_remote(archive, &message(MessageType::Normal, &payload))
+                    .await;
+                assert!(world.received().await.contains(&payload), "{barrier:?}: {payload}");
+            }
+        }
+        assert_eq!(world.count_records("zebra").await, 0);
+    }
 }
 
 #[tokio::test]

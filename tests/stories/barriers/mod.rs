@@ -101,13 +101,14 @@ async fn check_column(barrier: Barrier) {
 /// Returns the expected outcome for one matrix cell. A `barrier` of `None` is the control case.
 fn expected(shape: Shape, origin: Origin, barrier: Option<Barrier>) -> Outcome {
     // These forgeries are stripped whatever the configuration.
-    if let (Shape::Direct(_, Payload::Carbon), _) | (Shape::Direct(_, Payload::MamResult), Origin::Local) =
-        (shape, origin)
+    if let (Shape::Direct(_, Payload::Carbon), _)
+    | (Shape::Direct(_, Payload::MamResult) | Shape::ArchiveResponse(..), Origin::Local) = (shape, origin)
     {
         return Outcome::Stopped;
     }
     let is_published = match shape {
         Shape::Direct(..)
+        | Shape::ArchiveResponse(..)
         | Shape::Indirect(
             Indirect::ErrorText
             | Indirect::SubscriptionStatus

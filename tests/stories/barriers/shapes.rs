@@ -1,6 +1,6 @@
 //! Message shapes: the different ways a sender can get text displayed to Bob.
 
-use protocol::{MessageType, ns};
+use protocol::{MessageType, ns, xep::mam::Version};
 
 use super::{
     Origin,
@@ -10,6 +10,8 @@ use super::{
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Shape {
     Direct(MessageType, Payload),
+    /// Text inside the named element of an archive response.
+    ArchiveResponse(Version, &'static str),
     Indirect(Indirect),
 }
 
@@ -53,6 +55,9 @@ impl Shape {
         for kind in variants!(MessageType: Normal, Chat, Groupchat, Headline, Error) {
             all.extend(payloads.map(|payload| Self::Direct(kind, payload)));
         }
+        for version in Version::ALL {
+            all.extend(["result", "fin"].map(|name| Self::ArchiveResponse(version, name)));
+        }
         all.extend(indirect.map(Self::Indirect));
         all
     }
@@ -64,6 +69,11 @@ impl Shape {
         };
         let xml = match self {
             Self::Direct(kind, payload) => message(kind, &payload.xml(text)),
+            Self::ArchiveResponse(version, name) => {
+                let forwarded = Payload::Forwarded.xml(text);
+                let payload = format!("<{name} xmlns='{}'>{forwarded}</{name}>", version.namespace());
+                message(MessageType::Normal, &payload)
+            }
             Self::Indirect(Indirect::ErrorText) => message(MessageType::Error, &error(text)),
             Self::Indirect(Indirect::SubscriptionStatus) => {
                 world.send(&format!("<presence type='unsubscribe' to='{BOB}'/>")).await;

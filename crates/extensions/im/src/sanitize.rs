@@ -2,7 +2,7 @@
 
 use protocol::{
     Child, Condition, IqType, Jid, Kind, ns,
-    xep::{delay::Delay, stanza_id::StanzaId},
+    xep::{delay::Delay, mam, stanza_id::StanzaId},
 };
 use router::{Feature, FilterResult, Phase, RoutingState, Side};
 
@@ -92,7 +92,7 @@ fn may_client_send(child: &mut Child, sender: &Jid) -> bool {
         "occupant-id" => !child.is_in(ns::OCCUPANT_ID),
         "sent" | "received" => !child.is_in(ns::CARBONS),
         "offline" => !child.is_in(ns::OFFLINE),
-        "result" => !child.ns().starts_with(ns::MAM_PREFIX),
+        _ if mam::is_response_part(child) => false,
         "x" => !child.is_in(LEGACY_DELAY),
         "delay" if child.is_in(ns::DELAY) => add_delay_sender(child, sender),
         _ => true,

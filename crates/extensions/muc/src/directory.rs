@@ -6,6 +6,7 @@ use protocol::{
     Child, Condition, Element, IqType, Jid, Kind, StanzaError, ns,
     xep::{
         disco::{Identity, Info, Item, Items},
+        mam,
         muc::OFFLINE_FEATURE,
         rsm::{PageInfo, PageRequest},
     },
@@ -86,7 +87,8 @@ fn info(cx: &Context, shared: &Shared, service: &Jid) -> Element {
     let additional_services = cx.hosts().room_services();
     let title = title(additional_services.get(service.domain()).map(|(_, config)| config));
     let archive = shared.archive.get().map(|archive| archive.features());
-    let archive = archive.filter(|features| features.contains(&ns::MAM)).map(|_| ns::MAM);
+    let archive = archive.unwrap_or_default().iter().copied();
+    let archive = archive.filter(|feature| mam::Version::NAMESPACES.contains(feature));
     let info = Info {
         identities: vec![Identity::new("conference", "text", title)],
         features: FEATURES.into_iter().chain(archive).map(str::to_owned).collect(),

@@ -8,7 +8,7 @@ use protocol::{
     xep::{
         commands::Command,
         data_forms::{Form, FormKind},
-        datetime,
+        datetime, mam,
         muc::Item,
         retraction,
     },
@@ -357,7 +357,7 @@ fn parse_iq(stanza: &Stanza, room: &Jid, is_set: bool) -> Result<IqRequest, Stan
             None => return Err(Condition::ServiceUnavailable.into()),
         },
         ("command", ns::COMMANDS, true) => IqRequest::RunCommand(Command::parse(&payload)?),
-        (_, ns::MAM, _) => IqRequest::QueryArchive,
+        (_, namespace, _) if mam::Version::from_namespace(namespace).is_some() => IqRequest::QueryArchive,
         (_, ADMIN_NS, true) if is_from_service => administration::parse(&payload)?,
         _ => return Err(Condition::ServiceUnavailable.into()),
     })

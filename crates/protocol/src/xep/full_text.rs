@@ -5,6 +5,16 @@ use crate::{Child, Kind, Stanza, ns};
 /// Name of the search field in the query form (§3.1).
 pub const FIELD: &str = "{urn:xmpp:fulltext:0}fulltext";
 
+/// Names that servers gave the search field before XEP-0431.
+// COMPAT(ejabberd, M-Link and MongooseIM): in that order. Openfire's Monitoring plugin accepts the first two.
+const FIELD_ALIASES: [&str; 3] = ["withtext", "search", "full-text-search"];
+
+/// Returns whether a query form field holds search text.
+#[must_use]
+pub fn is_search_field(var: &str) -> bool {
+    var == FIELD || FIELD_ALIASES.contains(&var)
+}
+
 /// Extracts the subject and body of a stored message for indexing. Returns `None` if it has neither, or if it is
 /// encrypted, in which case the body is only a placeholder.
 #[must_use]

@@ -5,6 +5,7 @@ use protocol::{
     xep::{
         carbons::{self, Carbon},
         hints::Hint,
+        mam,
     },
 };
 
@@ -106,10 +107,10 @@ pub(crate) fn is_carbon_or_query_result(stanza: &Stanza) -> bool {
     carbons::is_carbon(stanza) || is_archive_result(stanza) || stanza.has("offline", ns::OFFLINE)
 }
 
-/// Returns whether a message is an archive query result (XEP-0313 §4.2).
+/// Returns whether a message is an archive query result (XEP-0313 §4.2), or the `<fin/>` that follows the results in
+/// `urn:xmpp:mam:0`.
 pub fn is_archive_result(stanza: &Stanza) -> bool {
-    let mut children = stanza.children.iter();
-    children.any(|child| child.name() == "result" && child.ns().starts_with(ns::MAM_PREFIX))
+    stanza.children.iter().any(mam::is_response_part)
 }
 
 /// Returns whether this is a private message from a room occupant, which the room already sends to every joined client.

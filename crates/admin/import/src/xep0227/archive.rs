@@ -65,7 +65,13 @@ pub(super) fn export(storage: Storage, owner: AccountId) -> impl Stream<Item = R
 /// Serializes a message as a MAM `<result/>`.
 fn to_mam_result(row: &StoredMessage, clock: &ServerClock) -> Option<String> {
     let message = Stanza::parse(&row.stanza).ok()?;
-    let result = mam::result(None, &row.id.to_string(), clock.id_to_time(row.id), &message);
+    let result = mam::result(
+        mam::Version::V2,
+        None,
+        &row.id.to_string(),
+        clock.id_to_time(row.id),
+        &message,
+    );
     String::from_utf8(result.bytes().to_vec()).ok()
 }
 

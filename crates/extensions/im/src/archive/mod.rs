@@ -10,6 +10,8 @@
 //! - `retraction`: tombstones for retracted messages (XEP-0424)
 //! - `quota`: size quotas, including a separate one for strangers
 //! - `rooms`: room archives
+//!
+//! The older namespaces share all of this. They differ only in how a response is written (see `mam::Version`).
 
 mod login;
 mod preferences;
@@ -23,7 +25,12 @@ use std::sync::Arc;
 
 use protocol::{
     Condition, Element, ErrorType, Jid, Stanza, StanzaError, ns,
-    xep::{full_text, mam, retraction::TOMBSTONES, stanza_id},
+    xep::{
+        full_text,
+        mam::{self, Version},
+        retraction::TOMBSTONES,
+        stanza_id,
+    },
 };
 use router::{
     Account, Context, Disco, Feature, IqPayload, IqResult, IqTarget, Profile, Providers, Request, Session, Xep,
@@ -85,6 +92,8 @@ impl Feature for Archives {
         ];
         Disco {
             is_disabled: !self.settings.load().archive.is_enabled,
+            // COMPAT(Smack, 4.2): `isSupportedByServer` queries the host instead of the account.
+            host: &Version::NAMESPACES,
             own_account: match self.settings.load().archive.has_full_text {
                 true => ALL,
                 false => &ALL[..ALL.len() - 1],
@@ -94,11 +103,16 @@ impl Feature for Archives {
     }
 
     fn iq_payloads(&self) -> &'static [IqPayload] {
-        &[
-            (IqTarget::OwnAccount, "query", ns::MAM),
-            (IqTarget::OwnAccount, "metadata", ns::MAM),
-            (IqTarget::OwnAccount, "prefs", ns::MAM),
-        ]
+        const PAYLOADS: &[IqPayload] = &[
+            (IqTarget::OwnAccount, "query", Version::V0.namespace()),
+            (IqTarget::OwnAccount, "query", Version::V1.namespace()),
+            (IqTarget::OwnAccount, "query", Version::V2.namespace()),
+            (IqTarget::OwnAccount, "prefs", Version::V0.namespace()),
+            (IqTarget::OwnAccount, "prefs", Version::V1.namespace()),
+            (IqTarget::OwnAccount, "prefs", Version::V2.namespace()),
+            (IqTarget::OwnAccount, "metadata", Version::V2.namespace()),
+        ];
+        PAYLOADS
     }
 
     async fn handle_iq(&self, request: &Request) -> IqResult {
@@ -106,12 +120,13 @@ impl Feature for Archives {
         let (true, Some(account)) = (settings.is_enabled, &request.account) else {
             return Err(Condition::ServiceUnavailable.into());
         };
+        let version = Version::of(&request.payload)?;
         match (request.payload.name.as_str(), request.is_set()) {
             ("prefs", true) => preferences::set(request, account).await,
             ("prefs", false) => preferences::get(request, account, settings.default).await,
             ("metadata", false) => metadata(&settings, request, account).await,
             ("query", true) => query(&settings, request, account).await,
-            ("query", false) => Ok(Some(mam::query_form(settings.has_full_text))),
+            ("query", false) => Ok(Some(mam::query_form(version, settings.has_full_text))),
             _ => Err(Condition::BadRequest.into()),
         }
     }
@@ -223,13 +238,30 @@ async fn query(settings: &ArchiveSettings, request: &Request, account: &Account)
         session.record_archive_reads(page.undelivered);
     }
 
-    for result in page.results {
-        let result = result.from(account.jid.clone()).to(session.jid.clone());
-        if !request.cx.try_send_to_session(session, result) {
-            return Err(incomplete_page_error());
-        }
+    let send = |stanza: Stanza| {
+        let stanza = stanza.from(account.jid.clone()).to(session.jid.clone());
+        request.cx.try_send_to_session(session, stanza)
+    };
+    if !page.fin.version.ends_with_message() {
+        return match page.results.into_iter().all(send) {
+            true => Ok(Some(page.fin.to_element())),
+            false => Err(incomplete_page_error()),
+        };
     }
-    Ok(Some(page.fin))
+
+    request.mark_response_sent();
+    let is_acknowledged = request.cx.try_send_to_session(session, request.stanza.result(None));
+    let is_sent = is_acknowledged && page.results.into_iter().all(send);
+    send(final_message(&page.fin, is_sent));
+    Ok(None)
+}
+
+/// Builds the message that ends a `urn:xmpp:mam:0` page, which is an error unless every result was sent.
+fn final_message(fin: &mam::Fin, is_sent: bool) -> Stanza {
+    match is_sent {
+        true => fin.to_message(),
+        false => fin.to_error_message(&incomplete_page_error()),
+    }
 }
 
 /// Returns the IDs and timestamps of the archive's first and last messages (XEP-0313 §5).

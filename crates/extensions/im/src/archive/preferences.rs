@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use protocol::{
     Condition, Jid, StanzaError,
-    xep::mam::{DefaultRule, Preferences},
+    xep::mam::{DefaultRule, Preferences, Version},
 };
 use router::{Account, IqResult, Request};
 use storage::{ArchivePreferences, ArchiveRule};
@@ -29,7 +29,9 @@ pub(super) async fn get(request: &Request, account: &Account, default: ArchiveRu
         default,
         ..ArchivePreferences::default()
     });
-    Ok(Some(to_protocol(&preferences).to_element()))
+    Ok(Some(
+        to_protocol(&preferences).to_element(Version::of(&request.payload)?),
+    ))
 }
 
 /// Replaces the user's preferences and returns them as stored.
@@ -51,7 +53,7 @@ pub(super) async fn set(request: &Request, account: &Account) -> IqResult {
         always: list(&parsed.always),
         never: list(&parsed.never),
     };
-    let response = to_protocol(&preferences).to_element();
+    let response = to_protocol(&preferences).to_element(Version::of(&request.payload)?);
     match account.set_archive_preferences(request.cx.storage(), preferences).await {
         Ok(()) => Ok(Some(response)),
         Err(error) => Err(request.cx.unavailable("storing archive preferences", &error)),

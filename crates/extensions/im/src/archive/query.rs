@@ -74,8 +74,8 @@ pub(super) struct ArchivePage {
     pub(super) results: Vec<Stanza>,
     /// IDs of the results that have not yet been delivered to the archive's owner.
     pub(super) undelivered: Vec<LogId>,
-    /// The `<fin/>` payload for the IQ response that follows the results.
-    pub(super) fin: Element,
+    /// The summary that follows the results.
+    pub(super) fin: Fin,
 }
 
 /// The range, direction and page size that a query selects.
@@ -378,7 +378,7 @@ impl Archive<'_> {
             let at = clock.id_to_time(row.id);
             stanza
                 .children
-                .push(mam::result(query.id.as_deref(), &id, at, &message));
+                .push(mam::result(query.version, query.id.as_deref(), &id, at, &message));
             Some(stanza)
         };
         let mut results: Vec<Stanza> = rows.iter().filter_map(result).collect();
@@ -386,6 +386,8 @@ impl Archive<'_> {
             results.reverse();
         }
         let fin = Fin {
+            version: query.version,
+            query_id: query.id.clone(),
             is_complete,
             page: PageInfo {
                 first: rows.first().map(|row| (row.id.to_string(), is_first.then_some(0))),
@@ -397,7 +399,7 @@ impl Archive<'_> {
         ArchivePage {
             results,
             undelivered: undelivered.map(|row| row.id).collect(),
-            fin: fin.to_element(),
+            fin,
         }
     }
 }

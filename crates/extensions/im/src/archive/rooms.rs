@@ -3,13 +3,13 @@
 
 use std::{sync::Arc, time::Duration};
 
-use super::query::Archive;
+use super::query::{Archive, ArchivePage};
 use base::limits::{Bound, Budget, BudgetExceeded, Limit, Unit};
 use muc::{ArchivedRoom, RoomArchive, archived_message};
 use protocol::{
-    Condition, Element, ErrorType, IqType, Kind, Stanza, StanzaError, ns,
+    Condition, Element, ErrorType, IqType, Jid, Kind, Stanza, StanzaError, ns,
     xep::{
-        mam::{self, Query},
+        mam::{self, Query, Version},
         muc::{Item, user_element},
     },
 };
@@ -17,7 +17,7 @@ use router::{Context, InboxPermit, Session, async_trait, incomplete_page_error};
 use storage::{RoomId, StoredMessage};
 use tokio::time::timeout;
 
-use super::{Quotas, archive_reader, max_page_size, slow_client_error};
+use super::{Quotas, archive_reader, final_message, max_page_size, slow_client_error};
 use crate::LiveSettings;
 
 /// Maximum page size for a client on another node or a remote server, whose inbox capacity is unknown.
@@ -80,7 +80,13 @@ impl RoomArchives {
 #[async_trait]
 impl RoomArchive for RoomArchives {
     fn features(&self) -> &'static [&'static str] {
-        const ALL: &[&str] = &[ns::MAM, mam::EXTENDED, ns::FULL_TEXT];
+        const ALL: &[&str] = &[
+            Version::V0.namespace(),
+            Version::V1.namespace(),
+            Version::V2.namespace(),
+            mam::EXTENDED,
+            ns::FULL_TEXT,
+        ];
         match self.settings.load().archive.has_full_text {
             true => ALL,
             false => &ALL[..ALL.len() - 1],
@@ -89,7 +95,7 @@ impl RoomArchive for RoomArchives {
 
     async fn handle_query(&self, cx: &Context, room: ArchivedRoom, query: Stanza) {
         let response = match run_query(self, cx, &room, &query).await {
-            Ok(payload) => Some(query.result(Some(&payload))),
+            Ok(response) => Some(response),
             Err(error) => query.bounce(&error.generated_by(room.jid.clone())),
         };
         if let Some(response) = response {
@@ -102,16 +108,17 @@ impl RoomArchive for RoomArchives {
     }
 }
 
-/// Sends the query's results and returns the payload for the IQ response.
+/// Sends the query's results and returns the stanza that ends the response.
 async fn run_query(
     archives: &RoomArchives,
     cx: &Context,
     room: &ArchivedRoom,
     query: &Stanza,
-) -> Result<Element, StanzaError> {
+) -> Result<Stanza, StanzaError> {
     let all_settings = archives.settings.load_full();
     let settings = &all_settings.archive;
     let payload = query.children.first().ok_or(Condition::BadRequest)?;
+    let version = Version::from_namespace(payload.ns()).ok_or(Condition::ServiceUnavailable)?;
     let row_to_message = |row: &StoredMessage| room_message(room, row);
     let mut archive = archive_reader(settings, room.id.into(), &row_to_message);
     let client = query.from.as_ref().ok_or(Condition::BadRequest)?;
@@ -163,22 +170,44 @@ async fn run_query(
             let payload = payload.to_element();
             check_jid_filter(room, &payload)?;
             let page = archive.query(cx, client, &payload).await?;
-            // An expulsion can lose results in transit, and the router only fails the pages of local clients.
-            let incarnation = cx.node();
-            for result in page.results {
-                let result = result.from(room.jid.clone()).to(client.clone());
-                if !cx.try_send_result(result).await || cx.node() != incarnation {
-                    return Err(incomplete_page_error());
-                }
-            }
-            Ok(page.fin)
+            send_page(cx, &room.jid, client, query, page).await
         }
-        ("query", false) => Ok(mam::query_form(settings.has_full_text)),
-        ("metadata", false) => match archive.ends(cx, None).await {
-            Ok(ends) => Ok(Archive::metadata(cx, ends)),
+        ("query", false) => Ok(query.result(Some(&mam::query_form(version, settings.has_full_text)))),
+        ("metadata", false) if version == Version::V2 => match archive.ends(cx, None).await {
+            Ok(ends) => Ok(query.result(Some(&Archive::metadata(cx, ends)))),
             Err(error) => Err(cx.unavailable("reading an archive", &error)),
         },
         _ => Err(Condition::FeatureNotImplemented.into()),
+    }
+}
+
+/// Sends a page's results and returns the stanza that ends it.
+async fn send_page(
+    cx: &Context,
+    room: &Jid,
+    client: &Jid,
+    query: &Stanza,
+    page: ArchivePage,
+) -> Result<Stanza, StanzaError> {
+    let addressed = |message: Stanza| message.from(room.clone()).to(client.clone());
+    // An expulsion can lose results in transit, and the router only fails the pages of local clients.
+    let incarnation = cx.node();
+    let ends_with_message = page.fin.version.ends_with_message();
+    if ends_with_message {
+        cx.send(query.result(None)).await;
+    }
+
+    let mut is_sent = true;
+    for result in page.results {
+        is_sent = cx.try_send_result(addressed(result)).await && cx.node() == incarnation;
+        if !is_sent {
+            break;
+        }
+    }
+    match (ends_with_message, is_sent) {
+        (true, _) => Ok(addressed(final_message(&page.fin, is_sent))),
+        (false, true) => Ok(query.result(Some(&page.fin.to_element()))),
+        (false, false) => Err(incomplete_page_error()),
     }
 }
 

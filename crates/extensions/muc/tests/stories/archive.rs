@@ -6,7 +6,10 @@ use std::sync::{
 };
 
 use muc::{ArchivedRoom, RoomArchive, Settings};
-use protocol::{Child, Condition, Element, IqType, Jid, Kind, Stanza, StanzaError, ns, xep::forward};
+use protocol::{
+    Child, Condition, Element, IqType, Jid, Kind, Stanza, StanzaError, ns,
+    xep::{forward, mam::Version},
+};
 use router::{Context, ResponsePermit, RoutingState, Service, async_trait};
 use testkit::{test_rooms::RoomHarness, test_router::Client};
 use tokio::sync::Notify;
@@ -89,6 +92,65 @@ async fn users_who_may_join_can_read_archive_without_real_jids() {
     assert_eq!(bodies(&messages), ["two"]);
     let item = format!("<x xmlns='http://jabber.org/protocol/muc#user'><item jid='{HAG}'/></x>");
     assert!(messages[0].to_xml().contains(&item), "{}", messages[0].to_xml());
+}
+
+#[tokio::test]
+async fn every_mam_version_serves_room_archive_under_the_same_rules() {
+    let (_server, mut crone, _wicca, mut hag) = coven().await;
+    says(&mut crone, "<body>one</body>").await;
+    for version in Version::ALL {
+        let namespace = version.namespace();
+        hag.skips();
+        hag.sends(&format!(
+            "<iq type='set' id='q' to='{ROOM}'><query xmlns='{namespace}' queryid='a'/></iq>"
+        ))
+        .await;
+        let stanzas: Vec<_> = std::iter::from_fn(|| hag.next_stanza()).collect();
+        let shape = |stanza: &Stanza| {
+            assert_eq!(stanza.from.as_ref().map(Jid::as_str), Some(ROOM));
+            let payload = stanza.children.iter().find(|child| child.is_in(namespace));
+            format!("{}/{}", stanza.kind.name(), payload.map_or("", Child::name))
+        };
+        let expected: &[&str] = match version {
+            Version::V0 => &["iq/", "message/result", "message/fin"],
+            Version::V1 | Version::V2 => &["message/result", "iq/fin"],
+        };
+        assert_eq!(stanzas.iter().map(shape).collect::<Vec<_>>(), expected);
+        let xml: String = stanzas.iter().map(Stanza::to_xml).collect();
+        assert!(
+            xml.contains("<body>one</body>") && xml.contains("complete='true'"),
+            "{xml}"
+        );
+        assert!(!xml.contains(CRONE), "{xml}");
+
+        let by_real_jid = query(&[("with", CRONE)]).replace(ns::MAM, namespace);
+        assert_eq!(
+            send_query(&mut hag, "set", &by_real_jid).await.1,
+            Err(Condition::Forbidden)
+        );
+        let (_, form) = send_query(&mut hag, "get", &format!("<query xmlns='{namespace}'/>")).await;
+        assert!(form.expect("a form").is("query", namespace));
+        for to in [ROOM, "conference.localhost"] {
+            hag.sends(&format!(
+                "<iq type='get' id='d' to='{to}'><query xmlns='{}'/></iq>",
+                ns::DISCO_INFO
+            ))
+            .await;
+            let info = hag.next_stanza().expect("a response").to_xml();
+            assert!(info.contains(&format!("var='{namespace}'")), "{info}");
+        }
+
+        says(
+            &mut crone,
+            &format!(
+                "<fin xmlns='{namespace}'/><result xmlns='{namespace}'/><active xmlns='{}'/>",
+                ns::CHAT_STATES
+            ),
+        )
+        .await;
+        let relayed = hag.next_stanza().expect("a message").to_xml();
+        assert!(!relayed.contains(namespace), "{relayed}");
+    }
 }
 
 #[tokio::test]
@@ -411,6 +473,7 @@ async fn query_is_not_acknowledged_before_its_response() {
 }
 
 testkit::across_nodes![
+    every_mam_version_serves_room_archive_under_the_same_rules,
     users_who_may_join_can_read_archive_without_real_jids,
     before_cursor_returns_preceding_messages,
     pagination_returns_all_messages_in_order,

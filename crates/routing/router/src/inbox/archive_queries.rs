@@ -7,6 +7,9 @@
 //! 2. The node that drops a result reports it to the session, which marks the entry as failed.
 //! 3. The inbox discards the remaining results and replaces the IQ response with an error, which closes the entry.
 //!
+//! In `urn:xmpp:mam:0`, an empty IQ result precedes the results and leaves the entry open. The message with `<fin/>` then
+//! takes the place of the IQ response in step 3.
+//!
 //! A query that was retransmitted after a resumption can run twice at once. Its results therefore stay blocked after the
 //! error, until the client reuses the `queryid`.
 //!
@@ -15,7 +18,10 @@
 
 use std::hash::Hasher;
 
-use protocol::{Child, Condition, ErrorType, IqType, Jid, Kind, Stanza, StanzaError, ns};
+use protocol::{
+    Child, Condition, ErrorType, IqType, Jid, Kind, Stanza, StanzaError, ns,
+    xep::mam::{Fin, Version},
+};
 use serde::{Deserialize, Serialize};
 use siphasher::sip::SipHasher13;
 
@@ -35,7 +41,7 @@ pub(super) struct ArchiveQueries {
     abandoned: Option<QueryKey>,
 }
 
-/// A query that awaits its IQ response.
+/// A query whose page has not ended yet.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct OpenQuery {
     results: QueryKey,
@@ -107,6 +113,11 @@ impl Inbox {
 
     /// Returns whether the stanza is the response to a failed query.
     pub(crate) fn ends_failed_query(&self, stanza: &Stanza) -> bool {
+        if let Some(key) = QueryKey::for_final_message(stanza) {
+            let state = self.state.lock();
+            let mut open = state.archive_queries.open.iter();
+            return open.any(|query| query.has_failed && query.results == key);
+        }
         QueryKey::for_response(stanza).is_some_and(|key| self.state.lock().archive_queries.find_failed(key).is_some())
     }
 
@@ -135,6 +146,9 @@ impl ArchiveQueries {
             self.close(key, stanza);
             return true;
         }
+        if let Some(key) = QueryKey::for_final_message(stanza) {
+            return self.close_with_message(key, stanza);
+        }
         let Some(key) = QueryKey::for_result(stanza) else {
             return true;
         };
@@ -145,18 +159,46 @@ impl ArchiveQueries {
 
     fn close(&mut self, key: QueryKey, response: &mut Stanza) {
         if let Some(index) = self.find_failed(key) {
-            self.abandoned = Some(self.open.remove(index).results);
+            self.abandoned = Some(self.remove(index).results);
             response.kind = Kind::Iq(IqType::Error);
             response.children.clear();
             response
                 .children
                 .push(Child::from_element(&incomplete_page_error().to_element()));
         } else if let Some(index) = self.open.iter().position(|query| query.response == key) {
-            self.open.remove(index);
+            let is_acknowledgement = response.kind == Kind::Iq(IqType::Result) && response.children.is_empty();
+            if !is_acknowledgement {
+                self.remove(index);
+            }
         }
+    }
+
+    /// Closes a `urn:xmpp:mam:0` query, and returns whether to queue the message that ends it.
+    fn close_with_message(&mut self, key: QueryKey, message: &mut Stanza) -> bool {
+        // The oldest query decides, so that the late end of a failed page cannot pass for the end of its retry.
+        let Some(index) = self.open.iter().position(|query| query.results == key) else {
+            return self.abandoned != Some(key);
+        };
+        if self.remove(index).has_failed {
+            self.abandoned = Some(key);
+            let fin = Fin {
+                version: Version::V0,
+                query_id: find_payload(message, "fin").and_then(|fin| fin.attr("queryid")),
+                ..Fin::default()
+            };
+            let error = fin.to_error_message(&incomplete_page_error());
+            message.kind = error.kind;
+            message.children = error.children;
+        }
+        true
+    }
+
+    fn remove(&mut self, index: usize) -> OpenQuery {
+        let query = self.open.remove(index);
         if self.open.is_empty() {
             self.open.shrink_to_fit();
         }
+        query
     }
 
     fn find_failed(&self, response: QueryKey) -> Option<usize> {
@@ -169,11 +211,20 @@ impl ArchiveQueries {
 impl QueryKey {
     /// Returns the key of an archive result, or `None` for any other stanza.
     pub(crate) fn for_result(stanza: &Stanza) -> Option<Self> {
+        Self::for_message(stanza, "result")
+    }
+
+    /// Returns the key of the results that a `urn:xmpp:mam:0` `<fin/>` message concludes.
+    fn for_final_message(stanza: &Stanza) -> Option<Self> {
+        Self::for_message(stanza, "fin")
+    }
+
+    fn for_message(stanza: &Stanza, payload_name: &str) -> Option<Self> {
         let (Kind::Message(_), Some(archive)) = (stanza.kind, &stanza.from) else {
             return None;
         };
-        let result = find_payload(stanza, "result")?;
-        Some(Self::new(archive, result.attr("queryid").as_deref()))
+        let payload = find_payload(stanza, payload_name)?;
+        Some(Self::new(archive, payload.attr("queryid").as_deref()))
     }
 
     fn for_response(stanza: &Stanza) -> Option<Self> {

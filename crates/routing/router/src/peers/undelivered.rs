@@ -37,7 +37,7 @@
 use std::{collections::HashMap, sync::Arc};
 
 use bytes::Bytes;
-use protocol::{Jid, Stanza, ns};
+use protocol::{Jid, Stanza};
 use storage::LogId;
 
 use super::{
@@ -45,7 +45,7 @@ use super::{
     frame::{self, Frame, MessageOutcome, Target},
     late_acks::AcknowledgedRow,
 };
-use crate::{Account, Forwarder, Router, inbox::QueryKey};
+use crate::{Account, Forwarder, Router, is_archive_result};
 
 /// The recoverable content of an undelivered frame.
 enum UndeliveredContent<'a> {
@@ -91,8 +91,7 @@ impl Inbound {
                     }
                 }
                 // Rerouted results would arrive out of order, and `<fin/>` vouches for them.
-                UndeliveredContent::Stanza { stanza, .. }
-                    if stanza.has("fin", ns::MAM) || QueryKey::for_result(&stanza).is_some() => {}
+                UndeliveredContent::Stanza { stanza, .. } if is_archive_result(&stanza) => {}
                 UndeliveredContent::Stanza { stanza, targets, hops } => stanzas.push((stanza, targets, hops)),
                 UndeliveredContent::Service { service, message } => {
                     service_messages.entry(service).or_default().push(message);

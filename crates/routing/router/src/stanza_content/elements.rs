@@ -55,7 +55,7 @@ pub(super) fn classify(name: &str, namespace: &str) -> Content {
         | (ns::REACTIONS | ns::RETRACT | ns::LEGACY_RETRACT, _) => Content::Visible,
         (_, "propose") if namespace.starts_with(ns::JINGLE_MESSAGE_PREFIX) => Content::Visible,
         (OMEMO | OMEMO_LEGACY, "encrypted") => Content::Data,
-        (ns::PUBSUB_EVENT | ns::FORWARD, _) | (ns::CLIENT, "message") => Content::Metadata,
+        (ns::PUBSUB_EVENT | ns::FORWARD | ns::RSM, _) | (ns::CLIENT, "message") => Content::Metadata,
         (ns::RECEIPTS | ns::MARKERS, _) | (ns::HINTS, "store") => Content::Receipt,
         (ns::CLIENT, "thread" | "error")
         | (ns::MUC_USER, "x" | "status")
@@ -99,7 +99,9 @@ pub(crate) fn is_key_or_avatar(name: &str) -> bool {
 
 /// Returns whether the element's own text and attributes are machine data. Its children are classified separately.
 pub(super) fn is_machine_data(element: &Element) -> bool {
-    if element.is("thread", ns::CLIENT) || element.is("header", ns::HEADERS) {
+    // RSM cursors appear in the message that ends a `urn:xmpp:mam:0` page.
+    let is_cursor = element.ns == ns::RSM && matches!(element.name.as_str(), "first" | "last" | "count");
+    if is_cursor || element.is("thread", ns::CLIENT) || element.is("header", ns::HEADERS) {
         return !element.own_text().contains(char::is_whitespace);
     }
     is_key_or_avatar(&element.ns)

@@ -15,7 +15,7 @@ mod rewrite;
 
 use std::{borrow::Cow, sync::OnceLock};
 
-use protocol::{Child, Jid, Kind, Stanza, ns};
+use protocol::{Child, Jid, Kind, Stanza, ns, xep::mam};
 
 use crate::{RoutingState, TrustPolicy};
 pub(crate) use elements::is_key_or_avatar;
@@ -203,5 +203,5 @@ fn classify_child(child: &Child) -> Content {
 }
 
 fn is_wrapper(child: &Child) -> bool {
-    child.is("event", ns::PUBSUB_EVENT) || child.name() == "result" && child.ns().starts_with(ns::MAM_PREFIX)
+    child.is("event", ns::PUBSUB_EVENT) || mam::is_response_part(child)
 }

@@ -104,6 +104,47 @@ async fn expulsion_of_either_node_fails_page() {
     }
 }
 
+#[tokio::test]
+async fn version_0_page_fails_after_its_acknowledgement() {
+    let version_0 = |xml: String| xml.replace("urn:xmpp:mam:2", "urn:xmpp:mam:0");
+    let addresses = format!("from='{ROOM}' to='{JULIET}'");
+    let fin = format!(
+        "<message {addresses}><fin xmlns='urn:xmpp:mam:0' queryid='old' complete='true'>\
+         <set xmlns='http://jabber.org/protocol/rsm'><last>last</last></set></fin></message>"
+    );
+    for node in [1, 2] {
+        let (cluster, _remote, mut juliet) = open_query().await;
+        for large_results in [LARGE_PAGE, 0] {
+            juliet.sends(&version_0(query("old"))).await;
+            let archive = cluster.harness(node);
+            archive
+                .inject(&format!("<iq type='result' id='iq-old' {addresses}/>"))
+                .await;
+            for _ in 0..large_results {
+                archive
+                    .inject(&version_0(result("old", "large", &"x".repeat(100_000))))
+                    .await;
+            }
+            cluster.settle().await;
+            archive.inject(&version_0(result("old", "last", "bye"))).await;
+            archive.inject(&fin).await;
+            cluster.settle().await;
+
+            let stanzas: Vec<_> = std::iter::from_fn(|| juliet.next_stanza()).collect();
+            let end = stanzas.last().expect("a response");
+            let is_intact = large_results == 0;
+            assert_eq!(stanzas[0].kind, Kind::Iq(IqType::Result));
+            assert_eq!(
+                stanzas.iter().any(|stanza| stanza.id.as_deref() == Some("last")),
+                is_intact
+            );
+            assert!(end.has("fin", "urn:xmpp:mam:0"));
+            assert_eq!(end.kind.is_error(), !is_intact);
+            assert_eq!(end.to_xml().contains("<last>"), is_intact);
+        }
+    }
+}
+
 /// Starts three nodes, with Juliet on node 2 awaiting the results of query `a`.
 async fn open_query() -> (ClusterHarness, [FakeRemoteServers; 3], Client) {
     let cluster = ClusterHarness::open(3).await;

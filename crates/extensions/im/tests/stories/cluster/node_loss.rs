@@ -212,10 +212,12 @@ async fn undelivered_end_of_archive_page_is_not_rerouted() {
 
     cluster.cut(1, 2);
     let addresses = "from='coven@elsewhere.example' to='juliet@localhost/balcony'";
-    for payload in ["", "<fin xmlns='urn:xmpp:mam:2'/>"] {
+    for payload in ["", "<fin xmlns='urn:xmpp:mam:1'/>", "<fin xmlns='urn:xmpp:mam:2'/>"] {
         let response = format!("<iq type='result' id='q' {addresses}>{payload}</iq>");
         cluster.harness(1).inject(&response).await;
     }
+    let final_message = format!("<message {addresses}><fin xmlns='urn:xmpp:mam:0'/></message>");
+    cluster.harness(1).inject(&final_message).await;
     cluster.expel(1).await;
     cluster.heal(1, 2);
     cluster.join(1).await;
