@@ -21,6 +21,7 @@ on_every_database!(
     message_count_is_capped,
     last_delivered_message_is_tracked,
     search_matches_words_and_prefixes,
+    index_finds_cjk_substrings_and_emoji,
     new_messages_become_searchable_after_indexing,
     backdated_message_is_searchable_after_failed_attempt,
     deleted_messages_are_not_found,
@@ -329,6 +330,32 @@ async fn search_matches_words_and_prefixes(fx: Fixture) {
         let found = log.search(juliet.into(), &filter, &the, PageEnd::Oldest, 100).await;
         assert_eq!(found.unwrap().rows, expected, "{filter:?}");
     }
+}
+
+async fn index_finds_cjk_substrings_and_emoji(fx: Fixture) {
+    let juliet = fx.account("juliet").await;
+    // Together, these exceed the size of one indexing batch.
+    let long: String = ('\u{5000}'..'\u{5f00}').chain("结尾".chars()).collect();
+    let texts = ["去上海出差", "海上的风", "주간회의실에서", "ok👍🏽", "新iPhone手机"];
+    let rows: Vec<_> = std::iter::repeat_n(long.as_str(), 20)
+        .chain(texts)
+        .map(|text| archived_message(&fx, juliet, "romeo@localhost", text))
+        .collect();
+    append(&fx, &rows).await;
+    assert!(fx.storage.log().update_search_index(body_text, 1_000).await.unwrap());
+    for (text, expected) in [
+        ("上海", &[20][..]),
+        ("海", &[20, 21]),
+        ("风", &[21]),
+        ("海 上海", &[20]),
+        ("회의", &[22]),
+        ("👍", &[23]),
+        ("iphone手机", &[24]),
+        ("手机 iph", &[24]),
+    ] {
+        assert_eq!(search_hits(&fx, juliet, &rows, text).await, expected, "{text}");
+    }
+    assert!(search_hits(&fx, juliet, &rows, "结尾").await.contains(&0));
 }
 
 async fn new_messages_become_searchable_after_indexing(fx: Fixture) {

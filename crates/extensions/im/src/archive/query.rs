@@ -33,7 +33,7 @@ pub(super) const CHUNK_ROWS: usize = 64;
 /// Maximum number of messages that a query may request by ID.
 const MAX_IDS: usize = 50;
 /// Largest result count reported to a client. For larger result sets, the response omits the count.
-const MAX_COUNT: u32 = 1000;
+pub(super) const MAX_COUNT: u32 = 1000;
 
 /// Maximum number of concurrent page reads, which bounds memory use.
 const MAX_READS: usize = 8;
@@ -106,6 +106,17 @@ impl Chunk {
     }
 }
 
+/// The reason that a page ends where it does.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Stop {
+    /// No more messages match.
+    Complete,
+    /// The page is full.
+    Full,
+    /// A search reached its work limit at this message.
+    Exhausted(LogId),
+}
+
 /// Accumulates a page's rows in paging order, up to the count and size limits.
 #[derive(Default)]
 struct PageRows {
@@ -149,11 +160,18 @@ impl Archive<'_> {
         let log = cx.storage().log();
         let selection = self.select(cx, &query).await?;
         if selection.page_size == 0 {
-            let count = self.count(log, &query, &selection).await.map_err(unavailable)?;
+            let count = match (query.ids.is_empty(), &query.text) {
+                (true, Some(text)) => {
+                    let search = self.begin_search(cx, text).await?;
+                    self.count_matches(cx, &selection.filter, search).await
+                }
+                _ => self.count(log, &query, &selection).await,
+            };
+            let count = count.map_err(unavailable)?;
             return Ok(self.build_page(log.clock(), &query, &[], count == Some(0), false, count));
         }
 
-        let (mut rows, is_complete) = match (query.ids.is_empty(), &query.text) {
+        let (mut rows, stop) = match (query.ids.is_empty(), &query.text) {
             (false, _) => self.read_ids(cx, &query, &selection).await?,
             (true, Some(text)) => {
                 let search = self.begin_search(cx, text).await?;
@@ -165,6 +183,7 @@ impl Archive<'_> {
             rows.reverse();
         }
 
+        let is_complete = stop == Stop::Complete;
         let is_first = selection.is_initial_page && (is_complete || selection.end == PageEnd::Oldest);
         // Clients only use the count from the first page they fetch, so avoid the cost of counting on later pages.
         let count = match (selection.is_initial_page, is_complete) {
@@ -172,7 +191,15 @@ impl Archive<'_> {
             (true, false) => self.count(log, &query, &selection).await.map_err(unavailable)?,
             (false, _) => None,
         };
-        Ok(self.build_page(log.clock(), &query, &rows, is_complete, is_first, count))
+        let mut page = self.build_page(log.clock(), &query, &rows, is_complete, is_first, count);
+        // An empty page has no result to continue from, so return the last message that the search examined.
+        if let Stop::Exhausted(cursor) = stop
+            && rows.is_empty()
+        {
+            page.fin.page.first = Some((cursor.to_string(), None));
+            page.fin.page.last = Some(cursor.to_string());
+        }
+        Ok(page)
     }
 
     /// Returns the IDs of the first and last messages, or `None` if the archive is empty.
@@ -263,13 +290,13 @@ impl Archive<'_> {
         row.filter(|row| row.is_archived).ok_or_else(not_found)
     }
 
-    /// Reads a page, returning its rows and whether it is the last page in that direction.
+    /// Reads a page's rows in paging order.
     async fn read(
         &self,
         cx: &Context,
         selection: &Selection,
         mut search: Option<Search>,
-    ) -> Result<(Vec<StoredMessage>, bool), StorageError> {
+    ) -> Result<(Vec<StoredMessage>, Stop), StorageError> {
         let log = cx.storage().log();
         let blocklist = cx.blocklist();
         let mut filter = selection.filter.clone();
@@ -287,11 +314,14 @@ impl Archive<'_> {
                 .filter(|row| !blocklist.rejects_stored_message(row))
             {
                 if !page.try_push(row, selection.page_size) {
-                    return Ok((page.rows, false));
+                    return Ok((page.rows, Stop::Full));
                 }
             }
             match (chunk.cursor, selection.end) {
-                (None, _) => return Ok((page.rows, true)),
+                (None, _) => return Ok((page.rows, Stop::Complete)),
+                (Some(last), _) if search.as_ref().is_some_and(Search::is_exhausted) => {
+                    return Ok((page.rows, Stop::Exhausted(last)));
+                }
                 (last, PageEnd::Oldest) => filter.after = last,
                 (last, PageEnd::Newest) => filter.before = last,
             }
@@ -311,13 +341,13 @@ impl Archive<'_> {
         Ok(Chunk::new(page, end))
     }
 
-    /// Reads the messages that the query lists by ID, returning the rows and whether all matches fit in the page.
+    /// Reads the messages that the query lists by ID.
     async fn read_ids(
         &self,
         cx: &Context,
         query: &Query,
         selection: &Selection,
-    ) -> Result<(Vec<StoredMessage>, bool), StanzaError> {
+    ) -> Result<(Vec<StoredMessage>, Stop), StanzaError> {
         if query.ids.len() > MAX_IDS {
             return Err(StanzaError::with_text(
                 Condition::PolicyViolation,
@@ -347,7 +377,7 @@ impl Archive<'_> {
             is_complete = is_complete && matching.all(|row| page.try_push(row, selection.page_size));
             ids = rest;
         }
-        Ok((page.rows, is_complete))
+        Ok((page.rows, if is_complete { Stop::Complete } else { Stop::Full }))
     }
 
     /// Counts the matching messages (XEP-0059 §2.7). Returns `None` for ID queries, and for searches and large result

@@ -4,7 +4,7 @@ use protocol::{Condition, ErrorType, StanzaError};
 use router::Context;
 use storage::{ArchiveFilter, Log, PageEnd, SearchTerms, StorageError, StoredMessage, TextExtractor};
 
-use super::query::{Archive, CHUNK_ROWS, Chunk};
+use super::query::{Archive, CHUNK_ROWS, Chunk, MAX_COUNT};
 
 /// Maximum number of messages to add to the full-text index before a search.
 const MAX_MESSAGES_TO_INDEX: u64 = 5000;
@@ -13,6 +13,11 @@ const MAX_MESSAGES_TO_INDEX: u64 = 5000;
 const MAX_SCANNED_BYTES: usize = 1024 * 1024;
 /// Minimum cost charged per scanned message, which also bounds the number of messages scanned.
 const MIN_SCAN_COST: usize = 1024;
+/// Maximum number of index lookups per page. The index cannot tell a phrase from its scattered parts, so a search might
+/// otherwise read the entire archive.
+const MAX_LOOKUPS: u32 = 16;
+/// Number of candidates requested by every lookup but the first, which asks only for what the page needs.
+const CANDIDATE_ROWS: u32 = 256;
 
 /// The state of a search in progress.
 pub(super) struct Search {
@@ -20,9 +25,16 @@ pub(super) struct Search {
     extract_text: TextExtractor,
     /// Bytes left to scan before switching to the index.
     scan_budget: usize,
+    /// Number of index lookups so far.
+    lookups: u32,
 }
 
 impl Search {
+    /// Returns whether the search has done all the work that one page may cost.
+    pub(super) fn is_exhausted(&self) -> bool {
+        self.lookups >= MAX_LOOKUPS
+    }
+
     /// Filters `chunk` down to the matching messages. Rows beyond the scan budget are left for the index to find.
     fn scan(&mut self, chunk: &mut Chunk) {
         let scanned = chunk.rows.iter().take_while(|row| {
@@ -64,6 +76,7 @@ impl Archive<'_> {
                 terms: SearchTerms::parse(text),
                 extract_text,
                 scan_budget: MAX_SCANNED_BYTES,
+                lookups: 0,
             }),
             false => Err(StanzaError::with_text(
                 Condition::ResourceConstraint,
@@ -71,6 +84,34 @@ impl Archive<'_> {
             )
             .with_type(ErrorType::Wait)),
         }
+    }
+
+    /// Counts the matches, or returns `None` if there are too many or finding them is too much work.
+    pub(super) async fn count_matches(
+        &self,
+        cx: &Context,
+        filter: &ArchiveFilter,
+        mut search: Search,
+    ) -> Result<Option<u32>, StorageError> {
+        let log = cx.storage().log();
+        let blocklist = cx.blocklist();
+        let mut filter = filter.clone();
+        let mut count = 0;
+        while !search.is_exhausted() && count <= MAX_COUNT as usize {
+            let chunk = self
+                .search(log, &filter, PageEnd::Oldest, &mut search, CHUNK_ROWS)
+                .await?;
+            count += chunk
+                .rows
+                .iter()
+                .filter(|row| !blocklist.rejects_stored_message(row))
+                .count();
+            if chunk.cursor.is_none() {
+                return Ok(u32::try_from(count).ok().filter(|count| *count <= MAX_COUNT));
+            }
+            filter.after = chunk.cursor;
+        }
+        Ok(None)
     }
 
     /// Reads the next chunk of messages that match `search`.
@@ -83,10 +124,13 @@ impl Archive<'_> {
         max_rows: usize,
     ) -> Result<Chunk, StorageError> {
         if search.scan_budget == 0 {
-            let limit = u32::try_from(max_rows).unwrap_or(u32::MAX);
+            let limit = match search.lookups {
+                0 => u32::try_from(max_rows).unwrap_or(u32::MAX),
+                _ => CANDIDATE_ROWS,
+            };
+            search.lookups += 1;
             let page = log.search(self.owner, filter, &search.terms, end, limit).await?;
             let mut chunk = Chunk::new(page, end);
-            // The index truncates long words, so it can return false positives.
             search.retain_matches(&mut chunk.rows);
             return Ok(chunk);
         }
@@ -121,6 +165,7 @@ mod tests {
                 terms: SearchTerms::parse("xxx"),
                 extract_text: |stanza| String::from_utf8(stanza.to_vec()).ok(),
                 scan_budget: MAX_SCANNED_BYTES,
+                lookups: 0,
             };
             search.scan(&mut chunk);
             let found = chunk.rows.iter().map(|row| row.id.raw());

@@ -1,6 +1,7 @@
 //! XEP-0313: Message Archive Management. Each party can read the complete conversation, in order, from their own
 //! archive, and no one else can.
 
+mod phrases;
 mod versions;
 
 use im::{ArchiveSettings, Settings};

@@ -1,16 +1,16 @@
 //! Full-text search of archived messages (XEP-0431), using FTS5 on SQLite, `tsvector` on PostgreSQL and `FULLTEXT` on
 //! MySQL.
 //!
-//! Indexing stays off the write path: [`Log::update_search_index`] adds new messages later, in batches. Words are
-//! encoded as ASCII alphanumerics and underscores, which bypasses each database's tokenizer rules (such as a minimum
-//! word length) so that all databases return the same results.
+//! Indexing stays off the write path: [`Log::update_search_index`] adds new messages later, in batches. Keys
+//! (see `search_terms`) are encoded as ASCII alphanumerics and underscores, which bypasses each database's tokenizer
+//! rules (such as a minimum word length) so that all databases return the same results.
 
-use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::time::Duration;
 
 use super::archive::{ArchiveFilter, PageEnd};
 use super::page::{PageSize, page_columns};
+use super::search_terms::{SearchTerms, index_keys};
 use super::{Log, LogOwner, LogPage};
 use crate::db::{Sql, Transaction, Value, args};
 use crate::{DatabaseKind, LogId, StorageError};
@@ -21,41 +21,23 @@ const BATCH_ROWS: u16 = 50;
 const BATCH_PAUSE: Duration = Duration::from_millis(5);
 /// How far before the last indexed message to rescan, since peers may commit messages slightly out of ID order.
 const RESCAN_WINDOW: Duration = Duration::from_secs(10);
-/// Maximum number of distinct words indexed per message.
-const MAX_WORDS: usize = 1000;
+/// Maximum number of distinct keys indexed per message. Chinese text has about one per character.
+const MAX_KEYS: usize = 4000;
+/// Size of the index entries at which a transaction ends early.
+const BATCH_BYTES: usize = 1024 * 1024;
 /// Maximum length of an encoded word. MySQL ignores words longer than 84 bytes.
 const MAX_WORD_BYTES: usize = 80;
-/// Minimum length for a search term to match as a prefix.
-const MIN_PREFIX_CHARS: usize = 3;
-
-/// Case-insensitive search terms, all of which must occur in a matching message.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct SearchTerms(BTreeSet<String>);
-
-impl SearchTerms {
-    /// Splits a query into terms. Their order is irrelevant.
-    #[must_use]
-    pub fn parse(text: &str) -> Self {
-        Self(split_words(text))
-    }
-
-    /// Returns whether `text` contains every term. An empty query matches nothing.
-    #[must_use]
-    pub fn matches(&self, text: &str) -> bool {
-        let words = split_words(text);
-        let contains_term = |term: &String| match matches_as_prefix(term) {
-            true => words
-                .range(term.clone()..)
-                .next()
-                .is_some_and(|word| word.starts_with(term)),
-            false => words.contains(term),
-        };
-        !self.0.is_empty() && self.0.iter().all(contains_term)
-    }
-}
 
 /// Extracts the searchable text from a serialized stanza, if it has any.
 pub type TextExtractor = fn(&[u8]) -> Option<String>;
+
+/// The outcome of one indexing transaction.
+struct IndexedBatch {
+    rows: u64,
+    last: LogId,
+    /// Whether the batch reached a limit, so that more messages may follow.
+    is_full: bool,
+}
 
 impl Log {
     /// Indexes up to roughly `max_rows` newly archived messages. Returns whether the index has caught up.
@@ -70,20 +52,20 @@ impl Log {
         let mut rows = 0;
         let mut after = None;
         loop {
-            let (count, last) = self.index_batch(extract_text, after, complete_up_to).await?;
-            rows += count;
-            if count < u64::from(BATCH_ROWS) {
+            let batch = self.index_batch(extract_text, after, complete_up_to).await?;
+            rows += batch.rows;
+            if !batch.is_full {
                 return Ok(true);
             }
             if rows >= max_rows {
                 return Ok(false);
             }
-            after = Some(last);
+            after = Some(batch.last);
             tokio::time::sleep(BATCH_PAUSE).await;
         }
     }
 
-    /// Indexes one batch of messages, and returns how many were indexed and the last ID.
+    /// Indexes one batch of messages.
     ///
     /// The batch starts after the ID `after` or, if that is `None`, shortly before the indexing position stored in the
     /// database. The stored position then advances, but not beyond `complete_up_to`.
@@ -92,7 +74,7 @@ impl Log {
         extract_text: TextExtractor,
         after: Option<LogId>,
         complete_up_to: LogId,
-    ) -> Result<(u64, LogId), StorageError> {
+    ) -> Result<IndexedBatch, StorageError> {
         const SET_POSITION: &str = "UPDATE counters SET value = ? WHERE name = 'message_words' AND value < ?";
         const SELECT_UNINDEXED: Sql = Sql::per_dialect(
             select_unindexed!("rowid"),
@@ -111,6 +93,8 @@ impl Log {
         let mut last =
             after.unwrap_or_else(|| LogId::from_raw(LogId::first_at(position.timestamp() - RESCAN_WINDOW).raw() - 1));
         let rows = tx.rows(SELECT_UNINDEXED, args![last, i64::from(BATCH_ROWS)]).await?;
+        let mut count = 0;
+        let mut bytes = 0;
         for row in &rows {
             let id = row.log_id(0)?;
             let kind = row.int(1)?;
@@ -119,14 +103,24 @@ impl Log {
             let words = index_entry(kind, owner_id, &text);
             tx.execute(INSERT_ENTRY, args![id, words.as_str()]).await?;
             last = id;
+            count += 1;
+            bytes += words.len();
+            if bytes >= BATCH_BYTES {
+                break;
+            }
         }
         let position = last.min(complete_up_to);
         tx.execute(SET_POSITION, args![position, position]).await?;
         tx.commit().await?;
-        Ok((rows.len() as u64, last))
+        Ok(IndexedBatch {
+            rows: count,
+            last,
+            is_full: count == u64::from(BATCH_ROWS) || bytes >= BATCH_BYTES,
+        })
     }
 
-    /// Like [`Log::archived_page`], but returns only indexed messages that contain all of `terms`.
+    /// Like [`Log::archived_page`], but returns only indexed messages that may match `terms`. The index does not
+    /// record positions, so verify each one with [`SearchTerms::matches`].
     ///
     /// Regardless of `limit`, the database reads every index entry for each term in the owner's archive.
     ///
@@ -148,7 +142,7 @@ impl Log {
             search_mysql!(" DESC"),
         );
         let (kind, owner_id) = owner.columns();
-        if terms.0.is_empty() {
+        if terms.keys().next().is_none() {
             return Ok(LogPage::default());
         }
         let condition = self.match_expression(&owner_prefix(kind, owner_id), terms);
@@ -187,9 +181,9 @@ impl Log {
             DatabaseKind::Postgres => ("", " & ", ":*"),
             DatabaseKind::Mysql => ("+", " ", "*"),
         };
-        let condition = terms.0.iter().map(|word| {
-            let end = if matches_as_prefix(word) { wildcard } else { "" };
-            format!("{operator}{}{end}", encode(owner, word))
+        let condition = terms.keys().map(|key| {
+            let end = if key.is_prefix { wildcard } else { "" };
+            format!("{operator}{}{end}", encode(owner, &key.text))
         });
         condition.collect::<Vec<_>>().join(separator)
     }
@@ -253,45 +247,14 @@ impl Transaction {
 /// Builds a message's index entry. Each word is prefixed with the owner so that searches never read other archives.
 fn index_entry(kind: i64, owner_id: i64, text: &str) -> String {
     let owner = owner_prefix(kind, owner_id);
-    let words = split_words(text);
-    let words = words.iter().take(MAX_WORDS).map(|word| encode(&owner, word));
+    let keys = index_keys(text, MAX_KEYS);
+    let words = keys.iter().map(|key| encode(&owner, key));
     words.collect::<Vec<_>>().join(" ")
 }
 
 /// Returns the prefix that scopes indexed words to one owner.
 fn owner_prefix(kind: i64, owner_id: i64) -> String {
     format!("o{kind}_{owner_id}_")
-}
-
-/// Returns whether a search term is long enough to match as a prefix.
-fn matches_as_prefix(word: &str) -> bool {
-    word.chars().count() >= MIN_PREFIX_CHARS
-}
-
-/// Splits `text` into distinct lowercase words. Chinese and Japanese are written without spaces, so each of their
-/// characters counts as a word.
-fn split_words(text: &str) -> BTreeSet<String> {
-    let mut words = BTreeSet::new();
-    for part in text.split(|character: char| !character.is_alphanumeric()) {
-        let mut word = String::new();
-        for character in part.chars().flat_map(char::to_lowercase) {
-            if is_single_char_word(character) {
-                words.insert(std::mem::take(&mut word));
-                words.insert(character.to_string());
-            } else {
-                word.push(character);
-            }
-        }
-        words.insert(word);
-    }
-    words.remove("");
-    words
-}
-
-/// Returns whether a character counts as a word by itself (Han, Hiragana and Katakana).
-fn is_single_char_word(character: char) -> bool {
-    let is_common = matches!(character, '\u{3040}'..='\u{30ff}' | '\u{3400}'..='\u{9fff}');
-    is_common || matches!(character, '\u{f900}'..='\u{faff}' | '\u{20000}'..='\u{3ffff}')
 }
 
 /// Encodes a word as ASCII alphanumerics and underscores, appended to the `owner` prefix.
@@ -426,37 +389,6 @@ mod tests {
     use super::*;
 
     #[test]
-    fn words_are_split_on_whitespace_and_punctuation() {
-        for (text, expected) in [
-            ("", &[][..]),
-            (" - !", &[]),
-            ("Ay me! Ay, me.", &["ay", "me"]),
-            ("it's 7pm", &["7pm", "it", "s"]),
-            ("ÄRGER Straße", &["straße", "ärger"]),
-            ("今天ok", &["ok", "今", "天"]),
-        ] {
-            let words: Vec<String> = split_words(text).into_iter().collect();
-            assert_eq!(words, expected, "{text}");
-        }
-    }
-
-    #[test]
-    fn search_requires_all_terms_and_matches_prefixes() {
-        for (query, is_found) in [
-            ("WHEREFORE thou", true),
-            ("where", true),
-            ("wherefores", false),
-            ("ar", false),
-            ("art romeo", true),
-            ("art juliet", false),
-            ("", false),
-        ] {
-            let terms = SearchTerms::parse(query);
-            assert_eq!(terms.matches("Wherefore art thou Romeo?"), is_found, "{query}");
-        }
-    }
-
-    #[test]
     fn encoding_is_ascii_and_preserves_prefixes() {
         for (word, prefix) in [("verona", "ver"), ("ромео", "ром"), ("naïve", "naï"), ("😀x", "😀")] {
             let encoded = encode("o0_7_", word);
@@ -473,7 +405,7 @@ mod tests {
     #[test]
     fn indexed_words_per_message_are_capped() {
         let text: String = (0..5000).map(|number| format!("{number} ")).collect();
-        assert_eq!(index_entry(0, 7, &text).split(' ').count(), MAX_WORDS);
+        assert_eq!(index_entry(0, 7, &text).split(' ').count(), MAX_KEYS);
         assert_eq!(index_entry(0, 7, "hi you"), "o0_7_hi o0_7_you");
     }
 }

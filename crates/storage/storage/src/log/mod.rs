@@ -13,7 +13,7 @@
 //! - Conditional writes: `provenance` detects duplicates, and `fence` rejects the rows of former cluster members.
 //!   `tombstone` keeps the provenance of messages that a block discards.
 //! - Reading: `read` serves offline messages and `archive` serves MAM queries, with byte-limited pagination from
-//!   `page`. `full_text` provides search, and `sender_ids` finds messages by sender-assigned ID.
+//!   `page`. `full_text` and `search_terms` provide search, and `sender_ids` finds messages by sender-assigned ID.
 //! - Cleanup: `expiry` deletes expired messages, `retention` and `sweep` enforce archive retention, and
 //!   `stranger_quota` enforces the separate archive quota for messages from non-contacts.
 
@@ -32,6 +32,7 @@ mod queue;
 mod read;
 mod retention;
 mod row;
+mod search_terms;
 mod sender_ids;
 mod stranger_quota;
 mod sweep;
@@ -55,12 +56,14 @@ use queue::Queue;
 
 pub(crate) use archive::end_columns;
 pub use archive::{ArchiveEnds, ArchiveFilter, PageEnd};
-pub use full_text::{SearchTerms, TextExtractor};
+pub use full_text::TextExtractor;
 pub use page::{LOG_PAGE_BYTES, LogPage};
 pub use provenance::{Provenance, RESEND_WINDOW};
 pub use queue::QueueUsage;
 pub(crate) use queue::{QUEUE_BYTES, QUEUE_LIMIT};
 pub use row::{LogDirection, LogOwner, StoredMessage};
+pub use search_terms::SearchTerms;
+pub(crate) use search_terms::is_unspaced;
 pub use sender_ids::Conversation;
 
 /// Number and size of an owner's undelivered messages.
