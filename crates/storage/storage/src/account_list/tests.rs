@@ -20,8 +20,8 @@ async fn fill(storage: &Storage, host: HostId, [from, to]: [i64; 2]) {
         INSERT INTO accounts (id, host_id, localpart, created_at, last_login, locked, in_directory) \
         SELECT i, ?, printf('u%06d', i), i, NULLIF(i % 2 * i, 0), i < 70, i < 90 FROM n";
     const CARDS: &str = "INSERT INTO vcards (account_id, xml) SELECT id, '' FROM accounts WHERE id >= ?";
-    const NAMES: &str = "INSERT INTO vcard_names SELECT id, '', '', '', '', 'ann', printf('l%06d', id), '', localpart \
-        FROM accounts WHERE id >= ?";
+    const NAMES: &str = "INSERT INTO vcard_names SELECT id, '', '', '', '', 'ann', printf('l%06d', id), '', localpart, \
+        '', printf('ann l%06d', id) FROM accounts WHERE id >= ?";
     let accounts = storage.accounts();
     accounts
         .db

@@ -88,6 +88,8 @@ pub(super) const MIGRATIONS: &[Migration] = &[
     migration!(27, "recovery", "0027_recovery.sql", needs HEARTH_0_1_0),
     migration!(28, "offline upgrade", "0028_offline_upgrade.sql", needs HEARTH_0_2_0),
     migration!(29, "conditional writes", "0029_conditional_writes.sql", needs HEARTH_0_2_0),
+    migration!(30, "phrase search", "0030_phrase_search.sql", needs HEARTH_0_2_0),
+    migration!(31, "full names", "0031_full_names.sql", needs HEARTH_0_2_0),
 ];
 
 impl Migration {
