@@ -10,6 +10,7 @@
 mod contents;
 mod deprecated_names;
 mod mixed_versions;
+mod search_indexes;
 mod wrong_key;
 
 use std::fs;

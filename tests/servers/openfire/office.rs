@@ -108,7 +108,8 @@ fn accounts(schema: u32) -> Vec<Table> {
             "5 | alice | pest@far.example | 0 | -1 | -1 | ~",
         ]),
         table("ofRosterGroups", "rosterID rank groupName", &["1 | 1 | Work", "1 | 0 | Friends", "1 | 2 | ", "5 | 0 | Pests"]),
-        table("ofVCard", "username vcard", &["bob | <vCard xmlns='vcard-temp'><FN>Bob</FN><sex>m</sex><DESC>a\nb  c</DESC></vCard>", "boss | <vCard"]),
+        table("ofVCard", "username vcard", &["bob | <vCard xmlns='vcard-temp'><FN>Bob</FN><sex>m</sex><DESC>a\nb  c</DESC></vCard>", "boss | <vCard",
+            "alice | <vCard xmlns='vcard-temp'><FN/></vCard>"]),
         table("ofPrivacyList", "username name isDefault list", &[
             "alice | blocklist | 1 | <list xmlns='jabber:iq:privacy' name='blocklist'><item xmlns='' type='jid' value='spam.example' \
              action='deny' order='0'/><item type='group' value='Pests' action='deny' order='1'/></list>",

@@ -8,6 +8,7 @@ use ops::{
 use protocol::xep::{
     commands::Note,
     data_forms::{Field, FieldKind, Form},
+    search::join_name,
 };
 
 use super::{
@@ -78,9 +79,8 @@ pub(super) async fn add(caller: Caller, forms: SubmittedForms) -> Result<Report,
 /// Builds a vCard from the submitted name and email address.
 fn vcard_from_form(form: &Form) -> VcardFields {
     let text = |var| form.get(var).unwrap_or_default().trim().to_owned();
-    let full_name = format!("{} {}", text("given_name"), text("surname"));
     VcardFields {
-        full_name: full_name.trim().to_owned(),
+        full_name: join_name(&text("given_name"), &text("surname")),
         email: text("email"),
         ..VcardFields::default()
     }

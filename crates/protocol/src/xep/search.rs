@@ -1,11 +1,13 @@
 //! XEP-0055: Jabber Search, which finds users by username or vCard fields. Supports both the XEP's form and Openfire's
 //! short form, which has a single search box.
 
+use unicode_script::{Script, UnicodeScript as _};
+
 use super::data_forms::{Field, FieldKind, Form, FormKind};
 use crate::{Condition, Element, Jid, StanzaError, ns};
 
-/// A user's first name, last name, nickname and email address, in that order. Unknown values are empty.
-pub type UserFields = [String; 4];
+/// A user's first name, last name, nickname, email address and full name, in that order. Unknown values are empty.
+pub type UserFields = [String; 5];
 
 /// The standard search fields, as `(name, label)` pairs.
 const FIELDS: [(&str, &str); 4] = [
@@ -14,6 +16,9 @@ const FIELDS: [(&str, &str); 4] = [
     ("nick", "Nickname"),
     ("email", "Email address"),
 ];
+
+/// The standard form's result columns, in the order of [`UserFields`].
+const COLUMNS: [(&str, &str); 5] = [FIELDS[0], FIELDS[1], FIELDS[2], FIELDS[3], ("fn", "Full name")];
 
 /// Name of the short form's search box.
 const SEARCH_FIELD: &str = "search";
@@ -30,7 +35,7 @@ const SHORT_INSTRUCTIONS: &str = "Enter all or part of a name or email address. 
 pub struct Search {
     /// Substrings that must all occur in their respective fields. An empty string matches anything, and `*` is a
     /// wildcard.
-    pub all_of: UserFields,
+    pub all_of: [String; 4],
     /// The short form's search term for the username, name and email address, at least one of which must contain it. An
     /// entry is `None` if its checkbox is cleared or there is no search term.
     pub any_of: [Option<String>; 3],
@@ -88,7 +93,7 @@ impl Search {
         // COMPAT(Spark, 3.0): requires the column headers even when there are no results.
         let table = match self.any_of.iter().any(Option::is_some) {
             true => table(SHORT_FIELDS.map(|name| (name, name)), users, short_row),
-            false => table(FIELDS, users, |_, names| names.clone()),
+            false => table(COLUMNS, users, standard_row),
         };
         query.child(table.to_element())
     }
@@ -154,14 +159,40 @@ fn table<const N: usize>(
     }
 }
 
+/// Returns a user's values for the standard [`COLUMNS`].
+fn standard_row(_: &Jid, fields: &UserFields) -> [String; 5] {
+    let [first, last, nickname, email, _] = fields.clone();
+    [first, last, nickname, email, full_name(fields)]
+}
+
 /// Returns a user's values for the [`SHORT_FIELDS`] columns.
-fn short_row(jid: &Jid, [first, last, nickname, email]: &UserFields) -> [String; 3] {
-    let full_name = format!("{first} {last}");
-    let name = match full_name.trim() {
-        "" => nickname.as_str(),
-        name => name,
-    };
-    [jid.local().unwrap_or_default(), name, email].map(str::to_owned)
+fn short_row(jid: &Jid, fields: &UserFields) -> [String; 3] {
+    let [_, _, nickname, email, _] = fields;
+    let full_name = full_name(fields);
+    let name = if full_name.is_empty() { nickname } else { &full_name };
+    [jid.local().unwrap_or_default(), name.as_str(), email.as_str()].map(str::to_owned)
+}
+
+/// Returns the full name as the user wrote it, or else built from the first and last names. May be empty.
+#[must_use]
+pub fn full_name([first, last, _, _, written]: &UserFields) -> String {
+    match written.is_empty() {
+        true => join_name(first, last),
+        false => written.clone(),
+    }
+}
+
+/// Builds a full name for a source that provides only its parts. A name in Chinese, Japanese or Korean script starts
+/// with the family name and has no space.
+#[must_use]
+pub fn join_name(given: &str, family: &str) -> String {
+    use Script::{Han, Hangul, Hiragana, Katakana};
+    let starts_in = |part: &str, scripts: &[Script]| part.starts_with(|first: char| scripts.contains(&first.script()));
+    // A family name in katakana is a foreign one, which keeps its original order.
+    if starts_in(family, &[Han, Hangul, Hiragana]) && starts_in(given, &[Han, Hangul, Hiragana, Katakana]) {
+        return format!("{family}{given}");
+    }
+    format!("{given} {family}").trim().to_owned()
 }
 
 /// Extracts the searchable fields from a vCard (XEP-0054). A missing first name is derived by removing the last name
@@ -176,11 +207,12 @@ pub fn fields_from_vcard(card: &Element) -> UserFields {
     };
     let first = text(&["N", "GIVEN"]);
     let last = text(&["N", "FAMILY"]);
+    let full = text(&["FN"]);
     let first = match first.is_empty() {
-        true => text(&["FN"]).replacen(&last, "", 1).trim_matches([' ', ',']).to_owned(),
+        true => full.replacen(&last, "", 1).trim_matches([' ', ',']).to_owned(),
         false => first,
     };
-    [first, last, text(&["NICKNAME"]), text(&["EMAIL", "USERID"])]
+    [first, last, text(&["NICKNAME"]), text(&["EMAIL", "USERID"]), full]
 }
 
 #[cfg(test)]
@@ -194,7 +226,7 @@ mod tests {
         tree::parse(xml.as_bytes(), "").unwrap()
     }
 
-    fn names(names: [&str; 4]) -> UserFields {
+    fn names<const N: usize>(names: [&str; N]) -> [String; N] {
         names.map(str::to_owned)
     }
 
@@ -219,19 +251,37 @@ mod tests {
     }
 
     #[test]
+    fn name_order_follows_script() {
+        for (given, family, expected) in [
+            ("Juliet", "Capulet", "Juliet Capulet"),
+            ("", "Capulet", "Capulet"),
+            ("伟明", "张", "张伟明"),
+            ("さくら", "山田", "山田さくら"),
+            ("민준", "김", "김민준"),
+            ("ジョン", "スミス", "ジョン スミス"),
+            ("David", "张", "David 张"),
+        ] {
+            assert_eq!(join_name(given, family), expected);
+        }
+    }
+
+    #[test]
     fn extracts_names_from_vcard() {
         for (children, expected) in [
             (
                 "<FN>J. C.</FN><N><GIVEN>Juliet</GIVEN><FAMILY>Capulet</FAMILY></N><NICKNAME>Jul</NICKNAME>\
                  <EMAIL><WORK/><USERID>j@capulet.example</USERID></EMAIL>",
-                ["Juliet", "Capulet", "Jul", "j@capulet.example"],
+                ["Juliet", "Capulet", "Jul", "j@capulet.example", "J. C."],
             ),
-            ("<FN>Juliet Capulet</FN><N/>", ["Juliet Capulet", "", "", ""]),
+            (
+                "<FN>Juliet Capulet</FN><N/>",
+                ["Juliet Capulet", "", "", "", "Juliet Capulet"],
+            ),
             (
                 "<FN>Juliet Capulet</FN><N><FAMILY>Capulet</FAMILY></N>",
-                ["Juliet", "Capulet", "", ""],
+                ["Juliet", "Capulet", "", "", "Juliet Capulet"],
             ),
-            ("<PHOTO><BINVAL>AA==</BINVAL></PHOTO>", ["", "", "", ""]),
+            ("<PHOTO><BINVAL>AA==</BINVAL></PHOTO>", [""; 5]),
         ] {
             let card = element(&format!("<vCard xmlns='vcard-temp'>{children}</vCard>"));
             assert_eq!(fields_from_vcard(&card), names(expected), "{children}");

@@ -2,7 +2,7 @@
 //! under the user's control.
 
 use data_encoding::BASE64;
-use protocol::{Element, ErrorType, Jid, ns, stream::tree};
+use protocol::{Element, ErrorType, Jid, ns, stream::tree, xep::search::join_name};
 use storage::AccountId;
 
 use crate::{BackendError, BackendRegistry, Profile};
@@ -54,7 +54,7 @@ impl Profile {
         let [full_name, given_name, family_name, email] =
             [&self.full_name, &self.given_name, &self.family_name, &self.email].map(|text| sanitize(text));
         let full_name = if full_name.is_empty() {
-            sanitize(&format!("{given_name} {family_name}"))
+            sanitize(&join_name(&given_name, &family_name))
         } else {
             full_name
         };
@@ -142,6 +142,16 @@ fn element(name: &str) -> Element {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn missing_full_name_is_built_in_native_order() {
+        let profile = Profile {
+            given_name: "伟明".to_owned(),
+            family_name: "张".to_owned(),
+            ..Profile::default()
+        };
+        assert_eq!(profile.sanitized().full_name, "张伟明");
+    }
 
     #[test]
     fn backend_fields_are_overwritten_and_others_preserved() {

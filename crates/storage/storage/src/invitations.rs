@@ -66,7 +66,13 @@ impl InitialVcard {
     /// Returns the fields to index for user search.
     #[must_use]
     pub fn names(&self) -> VcardNames {
-        [self.full_name.clone(), String::new(), String::new(), self.email.clone()]
+        [
+            self.full_name.clone(),
+            String::new(),
+            String::new(),
+            self.email.clone(),
+            self.full_name.clone(),
+        ]
     }
 }
 

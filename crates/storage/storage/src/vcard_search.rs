@@ -3,17 +3,21 @@
 use std::collections::HashMap;
 
 use crate::db::{Row, Sql, Transaction, Value, args, repeat_rows};
+use crate::log::is_unspaced;
 use crate::{Account, AccountId, HostId, StorageError, Vcards};
 
-/// A user's first name, last name, nickname and email address. Missing fields are empty.
-pub type VcardNames = [String; 4];
+/// Extracts the searchable names from a serialized vCard.
+type NameExtractor = fn(&[u8]) -> VcardNames;
+
+/// A user's first name, last name, nickname, email address and full name as written. Missing fields are empty.
+pub type VcardNames = [String; 5];
 
 /// A user search. Terms match as case-insensitive substrings, with `*` and spaces acting as wildcards.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct UserSearchQuery {
     /// Terms for the first name, last name, nickname and email address, all of which must match. The first two are both
     /// matched against the user's full name. If a user has no full name or nickname, the localpart is matched instead.
-    pub names: VcardNames,
+    pub names: [String; 4],
     /// Alternative terms, as `[localpart, full name or nickname, email address]`. If any are set, at least one must
     /// match.
     pub any_of: [Option<String>; 3],
@@ -50,12 +54,16 @@ const MAX_NAME_BYTES: usize = 255;
 /// Number of accounts per lookup query, matching one page of an account list.
 const ACCOUNTS_PER_QUERY: usize = 50;
 
+/// Number of vCards read at a time to backfill full names. Each may contain a photo.
+const BACKFILL_ROWS: i64 = 25;
+
 /// Builds the upsert for `vcard_names`. `$conflict` is the database-specific conflict clause.
 macro_rules! upsert {
     ($conflict:literal) => {
         concat!(
-            "INSERT INTO vcard_names (account_id, first_name, last_name, nickname, email, \
-             first_name_folded, last_name_folded, nickname_folded, email_folded) VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?) ",
+            "INSERT INTO vcard_names (account_id, first_name, last_name, nickname, email, full_name, \
+             first_name_folded, last_name_folded, nickname_folded, email_folded, full_name_folded) \
+             VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?) ",
             $conflict
         )
     };
@@ -81,23 +89,23 @@ macro_rules! with_avatars {
 /// A pattern that matches nothing: neither XML nor a JID can contain this character.
 const NO_MATCH: &str = "\u{1}";
 
-/// Builds the search query. `$full_name` is the database-specific concatenation of first and last name.
+/// Builds the search query. `$all_names` is the database-specific concatenation of full, first and last name.
 macro_rules! search {
-    ($full_name:literal) => {
+    ($all_names:literal) => {
         concat!(
-            "SELECT id, localpart, first_name, last_name, nickname, email FROM (\
+            "SELECT id, localpart, first_name, last_name, nickname, email, full_name FROM (\
              SELECT a.id, a.localpart, COALESCE(n.first_name, '') AS first_name, \
              COALESCE(n.last_name, '') AS last_name, COALESCE(n.nickname, '') AS nickname, \
-             COALESCE(n.email, '') AS email, COALESCE(",
-            $full_name,
-            ", ' ') AS full_name, COALESCE(n.nickname_folded, '') AS nick, COALESCE(n.email_folded, '') AS mail \
+             COALESCE(n.email, '') AS email, COALESCE(n.full_name, '') AS full_name, COALESCE(",
+            $all_names,
+            ", '  ') AS all_names, COALESCE(n.nickname_folded, '') AS nick, COALESCE(n.email_folded, '') AS mail \
              FROM accounts a LEFT JOIN vcard_names n ON n.account_id = a.id WHERE a.host_id = ? AND a.id > ? \
              AND a.left_source_at IS NULL \
              AND (n.account_id IS NOT NULL OR (a.locked = 0 AND a.localpart LIKE ? ESCAPE '!'))) people \
-             WHERE COALESCE(NULLIF(full_name, ' '), localpart) LIKE ? ESCAPE '!' \
-             AND COALESCE(NULLIF(full_name, ' '), localpart) LIKE ? ESCAPE '!' \
+             WHERE COALESCE(NULLIF(all_names, '  '), localpart) LIKE ? ESCAPE '!' \
+             AND COALESCE(NULLIF(all_names, '  '), localpart) LIKE ? ESCAPE '!' \
              AND COALESCE(NULLIF(nick, ''), localpart) LIKE ? ESCAPE '!' AND mail LIKE ? ESCAPE '!' \
-             AND (localpart LIKE ? ESCAPE '!' OR full_name LIKE ? ESCAPE '!' OR nick LIKE ? ESCAPE '!' \
+             AND (localpart LIKE ? ESCAPE '!' OR all_names LIKE ? ESCAPE '!' OR nick LIKE ? ESCAPE '!' \
              OR mail LIKE ? ESCAPE '!') ORDER BY id LIMIT ?"
         )
     };
@@ -112,11 +120,41 @@ impl Vcards {
         self.db.execute(SET, &values).await.map(|_| ())
     }
 
+    /// Indexes the full names of vCards that an earlier version stored. Returns the number of accounts updated.
+    #[crate::boxed]
+    pub async fn backfill_full_names(&self, extract_names: NameExtractor) -> Result<u64, StorageError> {
+        const MISSING: &str = "SELECT n.account_id, c.xml FROM vcard_names n JOIN vcards c ON c.account_id = n.account_id \
+                               WHERE n.full_name_folded IS NULL LIMIT ?";
+        // The last condition skips a vCard that has been replaced since it was read.
+        const ADD: &str = "UPDATE vcard_names SET full_name = ?, full_name_folded = ? \
+                           WHERE account_id = ? AND full_name_folded IS NULL";
+        let mut updated = 0;
+        loop {
+            let rows = self.db.rows(MISSING, args![BACKFILL_ROWS]).await?;
+            if rows.is_empty() {
+                return Ok(updated);
+            }
+
+            let mut tx = self.db.begin().await?;
+            for row in &rows {
+                let names = extract_names(&row.bytes(1)?);
+                let [.., folded] = fold(&names);
+                let [.., full] = names;
+                let account = row.account(0)?;
+                updated += tx
+                    .execute(ADD, args![truncate(&full), truncate(&folded), account])
+                    .await?;
+            }
+            tx.commit().await?;
+        }
+    }
+
     /// Returns the vCard names for `accounts`, omitting those without a vCard.
     #[crate::boxed]
     pub async fn names_by_account(&self, accounts: &[Account]) -> Result<HashMap<AccountId, VcardNames>, StorageError> {
         const NAMES: &str = concat!(
-            "SELECT account_id, first_name, last_name, nickname, email FROM vcard_names WHERE account_id IN (",
+            "SELECT account_id, first_name, last_name, nickname, email, full_name FROM vcard_names \
+             WHERE account_id IN (",
             repeat_rows!("?"),
             ", ",
             repeat_rows!("?"),
@@ -126,7 +164,13 @@ impl Vcards {
         let read = |row: &Row| {
             Ok((
                 row.account(0)?,
-                [row.text(1)?, row.text(2)?, row.text(3)?, row.text(4)?],
+                [
+                    row.text(1)?,
+                    row.text(2)?,
+                    row.text(3)?,
+                    row.text(4)?,
+                    row.maybe_text(5)?.unwrap_or_default(),
+                ],
             ))
         };
         rows.iter().map(read).collect()
@@ -172,8 +216,8 @@ impl Vcards {
         limit: u32,
     ) -> Result<Vec<UserSearchResult>, StorageError> {
         const SEARCH: Sql = Sql::with_mysql(
-            search!("n.first_name_folded || ' ' || n.last_name_folded"),
-            search!("CONCAT(n.first_name_folded, ' ', n.last_name_folded)"),
+            search!("COALESCE(n.full_name_folded, '') || ' ' || n.first_name_folded || ' ' || n.last_name_folded"),
+            search!("CONCAT(COALESCE(n.full_name_folded, ''), ' ', n.first_name_folded, ' ', n.last_name_folded)"),
         );
         let without_vcard = match &query.without_vcard {
             WithoutVcard::Hidden => NO_MATCH.to_owned(),
@@ -221,41 +265,54 @@ const SET: Sql = Sql::with_mysql(
         "ON CONFLICT (account_id) DO UPDATE SET first_name = excluded.first_name, last_name = excluded.last_name, \
          nickname = excluded.nickname, email = excluded.email, first_name_folded = excluded.first_name_folded, \
          last_name_folded = excluded.last_name_folded, nickname_folded = excluded.nickname_folded, \
-         email_folded = excluded.email_folded"
+         email_folded = excluded.email_folded, full_name = excluded.full_name, \
+         full_name_folded = excluded.full_name_folded"
     ),
     upsert!(
         "ON DUPLICATE KEY UPDATE first_name = VALUES(first_name), last_name = VALUES(last_name), \
          nickname = VALUES(nickname), email = VALUES(email), first_name_folded = VALUES(first_name_folded), \
          last_name_folded = VALUES(last_name_folded), nickname_folded = VALUES(nickname_folded), \
-         email_folded = VALUES(email_folded)"
+         email_folded = VALUES(email_folded), full_name = VALUES(full_name), \
+         full_name_folded = VALUES(full_name_folded)"
     ),
 );
 
 /// Returns the bind parameters for [`SET`].
-fn values<'a>(account: AccountId, names: &'a VcardNames, folded: &'a VcardNames) -> [Value<'a>; 9] {
-    let [first, last, nickname, email] = names.each_ref().map(|name| Value::from(truncate(name)));
-    let [first_folded, last_folded, nickname_folded, email_folded] =
-        folded.each_ref().map(|name| Value::from(truncate(name)));
-    [
-        account.into(),
-        first,
-        last,
-        nickname,
-        email,
-        first_folded,
-        last_folded,
-        nickname_folded,
-        email_folded,
-    ]
+fn values<'a>(account: AccountId, names: &'a VcardNames, folded: &'a VcardNames) -> Vec<Value<'a>> {
+    let names = names.iter().chain(folded).map(|name| Value::from(truncate(name)));
+    std::iter::once(Value::from(account)).chain(names).collect()
 }
 
+/// Returns the names in the form that searches compare.
 fn fold(names: &VcardNames) -> VcardNames {
-    names.each_ref().map(|name| name.to_lowercase())
+    let [first, last, nickname, email, full] = names.each_ref().map(|name| name.to_lowercase());
+    let mut full = remove_optional_spaces(&full);
+    // Clients may omit the full name or generate it in Western order, but users still search for the native one.
+    let native = format!("{last}{first}");
+    if first.starts_with(is_unspaced) && last.starts_with(is_unspaced) && !full.contains(&native) {
+        full = format!("{full} {native}").trim_start().to_owned();
+    }
+    [first, last, nickname, email, full]
+}
+
+/// Removes the spaces within Chinese, Japanese and Korean names, which are written both with and without them.
+pub(crate) fn remove_optional_spaces(name: &str) -> String {
+    let mut joined = String::new();
+    for word in name.split_whitespace() {
+        let is_optional = joined.ends_with(is_unspaced) && word.starts_with(is_unspaced);
+        if !joined.is_empty() && !is_optional {
+            joined.push(' ');
+        }
+        joined.push_str(word);
+    }
+    joined
 }
 
 /// Builds a `LIKE` pattern that matches the words of `text` in order.
 fn like_pattern(text: &str) -> String {
-    let words = truncate(text).split(['*', ' ']).filter(|word| !word.is_empty());
+    let words = truncate(text)
+        .split(|character: char| character == '*' || character.is_whitespace())
+        .filter(|word| !word.is_empty());
     words.fold("%".to_owned(), |pattern, word| pattern + &like_literal(word) + "%")
 }
 
@@ -274,7 +331,7 @@ impl UserSearchResult {
         Ok(Self {
             account: row.account(0)?,
             localpart: row.text(1)?,
-            names: [row.text(2)?, row.text(3)?, row.text(4)?, row.text(5)?],
+            names: [row.text(2)?, row.text(3)?, row.text(4)?, row.text(5)?, row.text(6)?],
         })
     }
 }

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use base::jobs::Outcome;
 use futures_util::{StreamExt, stream};
+use protocol::{stream::tree, xep::search::fields_from_vcard};
 
 use super::{APPROVAL_TIMEOUT_DAYS, Registration};
 use crate::{Role, access::ListAdministrators, operation::prelude::*};
@@ -49,6 +50,12 @@ pub(crate) fn jobs(services: &Arc<Services>) -> Vec<Job> {
         )
         .on_every_node(),
         Job::new(
+            StaticText("Add full names to the user search index"),
+            HOUR,
+            cx(),
+            backfill_full_names,
+        ),
+        Job::new(
             StaticText("Refresh SCRAM iteration counts"),
             ITERATIONS_REFRESH_INTERVAL,
             cx(),
@@ -57,6 +64,19 @@ pub(crate) fn jobs(services: &Arc<Services>) -> Vec<Job> {
         .on_every_node()
         .woken_by(changes),
     ]
+}
+
+/// Covers the vCards that Hearth 0.1.0 stored without indexing their full names, including those from its backups.
+async fn backfill_full_names(cx: Arc<Services>) -> Outcome {
+    let extract_names = |xml: &[u8]| {
+        tree::parse(xml, "")
+            .map(|card| fields_from_vcard(&card))
+            .unwrap_or_default()
+    };
+    Ok(match cx.storage.vcards().backfill_full_names(extract_names).await? {
+        0 => JobSuccess::without_summary(),
+        count => JobSuccess::with_summary(text!("updated: {count}")),
+    })
 }
 
 /// Refreshes the sample of SCRAM iteration counts that real accounts use.

@@ -3,7 +3,7 @@
 
 use std::{collections::HashMap, slice};
 
-use protocol::Jid;
+use protocol::{Jid, xep::search::full_name};
 use storage::{AccountId, VcardNames};
 
 use super::AccountOrigin;
@@ -187,10 +187,12 @@ impl Account {
     ) -> Self {
         let jid = Jid::from_parts(Some(&account.localpart), domain, None);
         let backend = cx.authenticator.managing_backend(domain, &account.link);
-        let [first, last, _nickname, email] = vcard_summaries.names.get(&account.id).cloned().unwrap_or_default();
+        let names = vcard_summaries.names.get(&account.id).cloned().unwrap_or_default();
+        let vcard_name = full_name(&names);
+        let [_, _, _, email, _] = names;
         Self {
             jid: format!("{}@{domain}", account.localpart),
-            name: [format!("{first} {last}"), account.link.display_name.clone()]
+            name: [vcard_name, account.link.display_name.clone()]
                 .map(|name| name.trim().to_owned())
                 .into_iter()
                 .find(|name| !name.is_empty()),

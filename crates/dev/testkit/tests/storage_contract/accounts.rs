@@ -355,15 +355,25 @@ async fn search_matches_vcard_name_and_email(fx: Fixture) {
     let vcards = fx.storage.vcards();
     let other = fx.storage.hosts().add("montague.example").await.unwrap();
     fx.account("capulet").await;
-    let juliet = ["Juliet", "Capulet", "Jule", "J@home.example"].map(str::to_owned);
-    for (localpart, names) in [("jc", juliet.clone()), ("zoë", ["Zoë", "", "", ""].map(str::to_owned))] {
+    let juliet = ["Juliet", "Capulet", "Jule", "J@home.example", "Miss J. Capulet"].map(str::to_owned);
+    for (localpart, names) in [
+        ("jc", juliet.clone()),
+        ("zoë", ["Zoë", "", "", "", ""].map(str::to_owned)),
+    ] {
         let id = fx.account(localpart).await;
         vcards.set(id, b"<vCard/>", 100).await.unwrap();
         vcards.set_names(id, &names).await.unwrap();
     }
+    let zhang = fx.account("wz").await;
+    vcards.set(zhang, b"<vCard/>", 100).await.unwrap();
+    let names = ["伟明", "张", "", "", "张 伟明"].map(str::to_owned);
+    vcards.set_names(zhang, &names).await.unwrap();
     for (text, is_at_start, expected) in [
+        ("张伟明", true, vec!["wz"]),
+        ("张 伟", true, vec!["wz"]),
         ("capulet", true, vec!["capulet", "jc"]),
         ("juliet cap", true, vec!["jc"]),
+        ("miss j.", true, vec!["jc"]),
         ("iet cap", false, vec!["jc"]),
         ("j@home", true, vec!["jc"]),
         ("jc@capulet", true, vec!["jc"]),

@@ -47,7 +47,7 @@ async fn many_accounts_are_created_with_their_data(fx: Fixture) {
     let mut with_duplicate = vec![older];
     with_duplicate.extend_from_slice(&contacts);
     let blocked = ["eve@x", "eve@x", "mallory@x"].map(str::to_owned);
-    let names: VcardNames = ["Juliet", "Capulet", "", ""].map(str::to_owned);
+    let names: VcardNames = ["Juliet", "Capulet", "", "", ""].map(str::to_owned);
     let data = NewAccountData {
         contacts: &with_duplicate,
         blocked: &blocked,

@@ -138,7 +138,7 @@ async fn new_account_inherits_invitation_groups_and_vcard(fx: Fixture) {
     assert_eq!(vcards.get(juliet).await.unwrap().unwrap(), b"<vCard/>");
     assert_eq!(
         vcards.names_by_account(&[account]).await.unwrap()[&juliet],
-        ["Juliet", "", "", "j@example.org"]
+        ["Juliet", "", "", "j@example.org", "Juliet"]
     );
 }
 

@@ -37,7 +37,7 @@ async fn free_text_search_finds_users_with_and_without_vcard(fx: Fixture) {
     let vcards = fx.storage.vcards();
     let id = fx.account("cm").await;
     vcards.set(id, b"<vCard/>", 100).await.unwrap();
-    let names = ["Cléo", "Marsh", "", "ben-fan@example.org"].map(str::to_owned);
+    let names = ["Cléo", "Marsh", "", "ben-fan@example.org", ""].map(str::to_owned);
     vcards.set_names(id, &names).await.unwrap();
     fx.account("ben").await;
     fx.account("b_n!").await;
@@ -66,21 +66,21 @@ async fn free_text_search_finds_users_with_and_without_vcard(fx: Fixture) {
 
 async fn users_are_found_by_partial_name(fx: Fixture) {
     let vcards = fx.storage.vcards();
-    let names = |names: [&str; 4]| -> VcardNames { names.map(str::to_owned) };
-    let by_names = |terms| UserSearchQuery {
-        names: names(terms),
+    let names = |names: [&str; 5]| -> VcardNames { names.map(str::to_owned) };
+    let by_names = |terms: [&str; 4]| UserSearchQuery {
+        names: terms.map(str::to_owned),
         ..UserSearchQuery::default()
     };
     let other_host = fx.storage.hosts().add("montague.example").await.unwrap();
     let long = "x".repeat(10_000);
     for (account, stored) in [
-        ("juliet", ["Juliet", "Capulet", "Ж%", "juliet@capulet.example"]),
-        ("tybalt", ["", "Capulet", "Prince of Cats", ""]),
-        ("nurse", [long.as_str(), "", "", ""]),
+        ("juliet", ["Juliet", "Capulet", "Ж%", "juliet@capulet.example", ""]),
+        ("tybalt", ["", "Capulet", "Prince of Cats", "", ""]),
+        ("nurse", [long.as_str(), "", "", "", long.as_str()]),
     ] {
         let id = fx.account(account).await;
         vcards.set(id, b"<vCard/>", 100).await.unwrap();
-        vcards.set_names(id, &names(["replaced"; 4])).await.unwrap();
+        vcards.set_names(id, &names(["replaced"; 5])).await.unwrap();
         vcards.set_names(id, &names(stored)).await.unwrap();
     }
     for (terms, expected) in [

@@ -85,7 +85,7 @@ async fn users_are_found_by_vcard_names() {
     let table = response.elements().find_map(Form::find_in).expect("a table");
     let values: Vec<_> = table.items[0].iter().flat_map(|field| &field.values).collect();
     assert_eq!(values[..2], ["paris@localhost", "Paris"]);
-    assert_eq!(table.reported.len(), 5);
+    assert_eq!(table.reported.len(), 6);
 }
 
 /// Queries the search service and returns the matching usernames. Asserts that plain fields and a data form give the
@@ -107,6 +107,50 @@ async fn search_service(client: &mut Client, fields: &[(&str, &str)]) -> Vec<Str
     let in_table: Vec<_> = table.items.iter().map(|row| row[0].values[0].as_str()).collect();
     assert_eq!(in_table, jids, "{fields}");
     jids.iter().map(|jid| jid.replace("@localhost", "")).collect()
+}
+
+#[tokio::test]
+async fn full_names_are_found_and_shown_as_written() {
+    let harness = Harness::open().await;
+    let mut user = harness.client("user@localhost/desk").await;
+    let mut romeo = harness.client(ROMEO).await;
+    let vcard = |full: &str, family: &str, given: &str| {
+        format!(
+            "<vCard xmlns='vcard-temp'><FN>{full}</FN><N><FAMILY>{family}</FAMILY><GIVEN>{given}</GIVEN></N></vCard>"
+        )
+    };
+    let vcard4 = "<pubsub xmlns='http://jabber.org/protocol/pubsub'><publish node='urn:xmpp:vcard4'><item id='current'>\
+                  <vcard xmlns='urn:ietf:params:xml:ns:vcard-4.0'><fn><text>Nagy Éva</text></fn>\
+                  <n><surname>Nagy</surname><given>Éva</given></n></vcard></item></publish></pubsub>";
+    for (card, queries, shown) in [
+        (vcard("张伟明", "张", "伟明"), ["张伟明", "张", "张　伟明"], "张伟明"),
+        (
+            vcard("山田 太郎", "", ""),
+            ["山田太郎", "山田 太郎", "太郎"],
+            "山田 太郎",
+        ),
+        (vcard("", "김", "민준"), ["김민준", "김 민준", "민준"], "김민준"),
+        (vcard("Wei Li", "李", "伟"), ["李伟", "wei li", "伟"], "Wei Li"),
+        (vcard4.to_owned(), ["nagy éva", "éva nagy", "ÉVA"], "Nagy Éva"),
+    ] {
+        user.sends(&format!("<iq type='set' id='v'>{card}</iq>")).await;
+        for query in queries {
+            for (field, column) in [("search", "Name"), ("last", "fn")] {
+                let form = format!(
+                    "<x xmlns='jabber:x:data' type='submit'><field var='{field}'><value>{query}</value></field></x>"
+                );
+                let response = send_query(&mut romeo, "set", &form).await;
+                let table = response.elements().find_map(Form::find_in).expect("a table");
+                let cells = table
+                    .items
+                    .iter()
+                    .flatten()
+                    .filter(|cell| cell.var.as_deref() == Some(column));
+                let names: Vec<_> = cells.flat_map(|cell| &cell.values).collect();
+                assert_eq!(names, [shown], "{field}: {query}");
+            }
+        }
+    }
 }
 
 #[tokio::test]
@@ -258,6 +302,7 @@ async fn search_requires_term_and_can_be_disabled() {
 }
 
 testkit::across_nodes![
+    full_names_are_found_and_shown_as_written,
     single_field_matches_username_full_name_and_email,
     strangers_and_guests_cannot_search,
 ];

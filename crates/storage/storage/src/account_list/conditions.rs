@@ -5,6 +5,7 @@ use jiff::Timestamp;
 use super::{AccountFilter, AccountOrder, Cursor, LoginFilter};
 use crate::accounts::prefix_bounds;
 use crate::db::Value;
+use crate::vcard_search::remove_optional_spaces;
 use crate::{AccountGroupId, DatabaseKind, HostId};
 
 /// Expression for the last login time. Must match the expression indexes in SQLite and PostgreSQL.
@@ -158,8 +159,8 @@ fn localpart_list(kind: DatabaseKind, operator: &str, names: &[String]) -> Fragm
     Fragment::new(format!("localpart {operator} ({list})"), [Parameter::Text(json)])
 }
 
-/// Builds a substring match on the localpart, vCard name and email address. Unlike `LIKE`, `instr` and `strpos`
-/// have no wildcards.
+/// Builds a substring match on the localpart, roster name, vCard names and email address. Unlike `LIKE`, `instr` and
+/// `strpos` have no wildcards.
 fn contains(kind: DatabaseKind, text: &str) -> Fragment {
     let concat = |parts: &[&str]| match kind {
         DatabaseKind::Mysql => format!("CONCAT({})", parts.join(", ")),
@@ -181,10 +182,12 @@ fn contains(kind: DatabaseKind, text: &str) -> Fragment {
     };
     let names = concat(&["first_name_folded", "' '", "last_name_folded", "' '", "email_folded"]);
     let predicate = format!(
-        "({find}({jid_expr}, ?) > 0 OR \
-         EXISTS (SELECT 1 FROM vcard_names WHERE account_id = accounts.id AND {find}({names}, ?) > 0))"
+        "({find}({jid_expr}, ?) > 0 OR {find}(display_name, ?) > 0 OR \
+         EXISTS (SELECT 1 FROM vcard_names WHERE account_id = accounts.id \
+         AND ({find}({names}, ?) > 0 OR {find}(full_name_folded, ?) > 0)))"
     );
-    Fragment::new(predicate, [text.into(), text.into()])
+    let full_name = Parameter::Text(remove_optional_spaces(text));
+    Fragment::new(predicate, [text.into(), text.into(), text.into(), full_name])
 }
 
 /// Selects the IDs of accounts with a name that starts with the first word of `text`. The vCard matches span all hosts.
@@ -195,7 +198,9 @@ fn prefix_candidates(kind: DatabaseKind, host: HostId, text: &str) -> Fragment {
     } else {
         ""
     };
+    let full_name = remove_optional_spaces(text);
     let names = [
+        ("full_name_folded", full_name.as_str()),
         ("email_folded", text),
         ("last_name_folded", word),
         ("first_name_folded", word),

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use i18n::{StaticText, Text, text};
 use jiff::Timestamp;
-use protocol::{Element, Jid, Kind, jid::escaping::to_localpart, ns};
+use protocol::{Element, Jid, Kind, element::Node, jid::escaping::to_localpart, ns};
 
 use super::{
     Converter,
@@ -289,7 +289,13 @@ impl Converter<'_> {
             ..Element::new("vCard", ns::VCARD)
         };
         let element = |name: &str| Element::new(name, ns::VCARD);
-        if !full_name.is_empty() && vcard.find("FN", ns::VCARD).is_none() {
+        let has_name = vcard
+            .find("FN", ns::VCARD)
+            .is_some_and(|name| !name.own_text().trim().is_empty());
+        if !full_name.is_empty() && !has_name {
+            vcard
+                .nodes
+                .retain(|node| !matches!(node, Node::Element(old) if old.is("FN", ns::VCARD)));
             vcard = vcard.child(element("FN").text(full_name));
         }
         if !email.is_empty() && vcard.find("EMAIL", ns::VCARD).is_none() {
