@@ -57,7 +57,7 @@ async fn only_allowed_origins_may_connect() {
     const LISTED: &str = "https://chat.test";
     let server = Server::start().await;
     let listed = HttpSettings {
-        origins: vec![LISTED.parse().unwrap()],
+        origins: vec![LISTED.parse().expect("the origin is valid")],
         ..HttpSettings::default()
     };
     let (open, _) = listen(&server, HttpSettings::default());

@@ -225,7 +225,7 @@ async fn import_fills_only_unused_backend_accounts(fx: Fixture) {
         listed: true,
         ..RosterItem::default()
     }];
-    let names = ["Ann", "Archer", "", ""].map(str::to_owned);
+    let names = ["Ann", "Archer", "", "", ""].map(str::to_owned);
     let data = NewAccountData {
         contacts: &contacts,
         contacts_quota: quota,

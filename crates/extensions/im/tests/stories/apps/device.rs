@@ -132,7 +132,7 @@ impl Device {
             }
             Step::Nickname => {
                 self.publish(NICK, "current", &format!("<nick xmlns='{NICK}'>Me</nick>"))
-                    .await
+                    .await;
             }
             Step::Keys => self.publish_keys().await,
             Step::CatchUp => self.catch_up(&account, last_id).await,
