@@ -5,6 +5,7 @@
 use std::collections::HashMap;
 
 use anyhow::{Result, ensure};
+use storage::events::EventType;
 use tests::support::markdown::{self, CHAPTERS, Kind, repository};
 
 /// Suffixes of file and domain names that would otherwise be mistaken for properties.
@@ -99,6 +100,7 @@ fn is_known_command(command: &str, commands: &Entries) -> bool {
 }
 
 /// Returns whether `code` looks like a property or configuration key in a known section but does not exist.
+/// Event types such as `push.requested` have the same form.
 fn is_unknown_setting(code: &str, settings: &Entries) -> bool {
     let name = code.split(" = ").next().unwrap_or(code);
     if name.ends_with('.') {
@@ -111,5 +113,6 @@ fn is_unknown_setting(code: &str, settings: &Entries) -> bool {
         && settings.keys().any(|known| known.starts_with(&format!("{section}.")))
         && !IGNORED_SUFFIXES.iter().any(|end| name.ends_with(end))
         && !OPENFIRE_PREFIXES.iter().any(|start| name.starts_with(start))
+        && EventType::named(name).is_none()
         && !settings.contains_key(name)
 }
