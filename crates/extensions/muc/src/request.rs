@@ -1,8 +1,8 @@
 //! Parses stanzas addressed to a room into a typed [`Request`], which all later stages operate on.
 
-use jiff::Timestamp;
 use std::collections::BTreeSet;
 
+use jiff::Timestamp;
 use protocol::{
     Child, Condition, Element, IqType, Jid, Kind, MessageType, PresenceType, Stanza, StanzaError, ns,
     xep::{
@@ -459,8 +459,9 @@ mod tests {
         for (xml, expected) in [
             (invite(MAX_INVITATIONS), None),
             (invite(MAX_INVITATIONS + 1), rejected),
-            (ban(MAX_CHANGES, 1), None),
-            (ban(MAX_CHANGES + 1, 1), rejected),
+            // The first change for each user does not count.
+            (ban(1 + MAX_CHANGES, 1), None),
+            (ban(1 + MAX_CHANGES + 1, 1), rejected),
             (ban(1, MAX_REASON_BYTES), None),
             (ban(1, MAX_REASON_BYTES + 1), rejected),
             (presence(MAX_PRESENCE_BYTES / 2), None),
