@@ -9,6 +9,7 @@ use protocol::{Jid, ns, sasl::payload};
 use storage::{Lock, LoginFailure};
 use testkit::{
     client::{Connect, UnboundClient, authenticate},
+    databases::Kind,
     server::{HOST, PASSWORD, Server, Setup, tls},
     web_client,
     wire::{DEADLINE, Wire, header},
@@ -43,7 +44,13 @@ impl Site {
         Self::start_with(Setup::default(), HttpSettings::default()).await
     }
 
-    async fn start_with(setup: Setup, settings: HttpSettings) -> Self {
+    /// Uses SQLite, because the matrices start a server per case and would exhaust a database server's connections.
+    async fn start_with(mut setup: Setup, settings: HttpSettings) -> Self {
+        setup.database = Some(Kind::Sqlite);
+        Self::start_on_any_database(setup, settings).await
+    }
+
+    async fn start_on_any_database(setup: Setup, settings: HttpSettings) -> Self {
         let limits = setup.connections.clone();
         let server = Server::start_with(setup).await;
         let (http, _) = listen_with_limits(&server, settings, None, limits);
@@ -369,6 +376,13 @@ async fn each_reason_is_recorded_once_on_every_transport() {
             join_all(TRANSPORTS.map(|transport| check(transport, *reason, expected))).await;
         }
     }
+}
+
+#[tokio::test]
+async fn failure_is_stored_with_its_account() {
+    let site = Site::start_on_any_database(Setup::default(), HttpSettings::default()).await;
+    let _connections = provoke(&site, ClientTransport::Tcp, LoginFailure::SaslAbandoned).await;
+    assert_eq!(site.stored_failure().await, (LoginFailure::SaslAbandoned, 1));
 }
 
 #[tokio::test]
