@@ -151,7 +151,7 @@ async fn foreign_authzid_is_rejected() {
             &format!("{local}@other.test"),
             "hearth.test",
             "@",
-            local,
+            victim.local().unwrap(),
         ] {
             let mut attacker = fixture.attacker_in(Open).await;
             let message = format!("{authzid}\0{local}\0{PASSWORD}");
@@ -165,7 +165,7 @@ async fn foreign_authzid_is_rejected() {
                 )
                 .await;
         }
-        for authzid in [mallory.as_str(), &mallory.as_str().to_uppercase()] {
+        for authzid in [mallory.as_str(), &mallory.as_str().to_uppercase(), local] {
             let mut attacker = fixture.attacker_in(Open).await;
             let message = format!("{authzid}\0{local}\0{PASSWORD}");
             attacker
