@@ -229,22 +229,29 @@ async fn session_ends_when_its_removals_can_no_longer_be_tracked() {
     }
 }
 
+/// Across nodes, the phone's node sequences the account, so the tablet's carbons arrive from a peer.
 #[tokio::test]
 async fn carbons_of_stored_messages_from_contact_have_no_gap() {
     const MESSAGES: usize = 90;
-    let (harness, _others, mut juliet) = victim(100).await;
-    juliet
-        .sends("<iq type='set' id='c'><enable xmlns='urn:xmpp:carbons:2'/></iq>")
-        .await;
-    juliet.sends("<presence><priority>-1</priority></presence>").await;
-    read_all(&harness, &mut juliet).await;
+    let (harness, _others, phone) = victim(100).await;
+    let tablet = harness.online("juliet@localhost/tablet").await;
+    let mut devices = [phone, tablet];
+    for device in &mut devices {
+        device
+            .sends("<iq type='set' id='c'><enable xmlns='urn:xmpp:carbons:2'/></iq>")
+            .await;
+        device.sends("<presence><priority>-1</priority></presence>").await;
+        read_all(&harness, device).await;
+    }
 
     let mut romeo = harness.client(ROMEO).await;
     for number in 0..MESSAGES {
         says(&mut romeo, "juliet@localhost", &number.to_string()).await;
     }
-    let all = read_all(&harness, &mut juliet).await;
-    assert_eq!(all.iter().filter(|xml| xml.contains("<received")).count(), MESSAGES);
+    for device in &mut devices {
+        let all = read_all(&harness, device).await;
+        assert_eq!(all.iter().filter(|xml| xml.contains("<received")).count(), MESSAGES);
+    }
 }
 
 #[tokio::test]
@@ -308,3 +315,5 @@ async fn room_flood_gets_no_error_that_would_kick_occupant() {
         assert!(errors.iter().all(|it| it.condition == Condition::ResourceConstraint));
     }
 }
+
+testkit::across_nodes!(carbons_of_stored_messages_from_contact_have_no_gap);
