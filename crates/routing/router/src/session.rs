@@ -33,11 +33,11 @@ use crate::{
     slow_stanzas::SlowStanzas,
 };
 use presence::UNAVAILABLE;
+pub use rooms::{JoinState, JoinedRoom};
+pub use viewers::Viewers;
 
 /// Marks a session whose latest connection is unencrypted and comes from a network in `c2s.plaintext_networks`.
 const PLAINTEXT_NETWORK_FLAG: &str = "plaintext network";
-pub use rooms::{JoinState, JoinedRoom};
-pub use viewers::Viewers;
 
 /// A live session: a bound resource whose stream is open or can be resumed.
 #[derive(Debug)]
