@@ -13,6 +13,9 @@ use super::{Durability, mysql};
 pub(super) const NO_SYNC: &str = "--innodb-flush-method=nosync";
 /// Disables syncing for table definitions and the DDL log, which are written outside InnoDB.
 const NO_DDL_SYNC: &str = "--debug-no-sync";
+/// Keeps the full-text indexes of tests in memory. When InnoDB flushes this cache in the background, `MATCH` briefly
+/// misses the entries that were in it, which would fail a test that searches right after indexing.
+const NO_FULL_TEXT_FLUSH: &str = "--innodb-ft-cache-size=80000000";
 
 /// Initializes the data directory if necessary and returns the command that runs the server.
 pub(super) fn prepare(instance: &Instance, durability: Durability) -> Result<Command> {
@@ -54,6 +57,7 @@ pub(super) fn server_command(program: &Path, instance: &Instance, durability: Du
         "--no-defaults",
         "--max-connections=1000",
         "--table-definition-cache=4000",
+        NO_FULL_TEXT_FLUSH,
     ]);
     match instance.port {
         Some(port) => server
