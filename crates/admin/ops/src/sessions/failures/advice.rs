@@ -121,12 +121,24 @@ pub fn advice_for(reason: LoginFailure) -> (Text, &'static [&'static str]) {
             ),
             &["sasl.plain", "c2s.plaintext_networks"],
         ),
-        LoginFailure::NoLoginAttempt | LoginFailure::UnsupportedMechanism => (
+        LoginFailure::NoLoginAttempt => (
             text!(
                 "old clients need PLAIN (sasl.plain) or SCRAM-SHA-1 (sasl.scram_sha_1); without TLS, PLAIN is \
                  offered only to c2s.plaintext_networks"
             ),
             &["sasl.plain", "sasl.scram_sha_1", "c2s.plaintext_networks"],
+        ),
+        LoginFailure::UnsupportedMechanism => (
+            text!(
+                "have the client use PLAIN (sasl.plain) or SCRAM-SHA-1 (sasl.scram_sha_1); without TLS, PLAIN is \
+                 offered only to c2s.plaintext_networks; a name in lowercase requires compat.openfire_hosts"
+            ),
+            &[
+                "sasl.plain",
+                "sasl.scram_sha_1",
+                "c2s.plaintext_networks",
+                "compat.openfire_hosts",
+            ],
         ),
         LoginFailure::SaslAbandoned => (
             text!(
@@ -136,11 +148,17 @@ pub fn advice_for(reason: LoginFailure) -> (Text, &'static [&'static str]) {
             &["sasl.downgrade_protection"],
         ),
         LoginFailure::SaslMalformed => (
-            text!("update the client, or configure it to use another mechanism, such as PLAIN (sasl.plain)"),
-            &["sasl.plain"],
+            text!(
+                "update the client or have it use another mechanism; if it works with Openfire, try adding its host \
+                 to compat.openfire_hosts"
+            ),
+            &["compat.openfire_hosts"],
         ),
         LoginFailure::InvalidAuthzid => (
-            text!("clear the authorization identity (authzid) in the client, or set it to the account's own JID"),
+            text!(
+                "clear the authorization identity (authzid) in the client, or set it to the account's own JID; if the \
+                 client has no such setting, give it the account's domain instead of an IP address or hostname"
+            ),
             &[],
         ),
         LoginFailure::WrongPassword => (
@@ -239,6 +257,20 @@ mod tests {
             let mut named: Vec<_> = words.filter(is_property).collect();
             named.dedup();
             assert_eq!(named, properties, "{reason:?}");
+        }
+    }
+
+    #[test]
+    fn failures_that_openfire_compatibility_can_fix_recommend_it() {
+        for reason in [
+            LoginFailure::UnknownHost,
+            LoginFailure::ProtocolViolation,
+            LoginFailure::InvalidFrom,
+            LoginFailure::UnsupportedMechanism,
+            LoginFailure::SaslMalformed,
+        ] {
+            let (_, properties) = advice_for(reason);
+            assert!(properties.contains(&"compat.openfire_hosts"), "{reason:?}");
         }
     }
 }
