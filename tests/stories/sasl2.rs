@@ -7,7 +7,7 @@ use protocol::{
 };
 use testkit::{
     client::Connect,
-    server::{HOST, PASSWORD, Server},
+    server::{HOST, PASSWORD, Server, Setup},
     sm_client::{SmClient, bodies, condition},
     test_servers::ServerCluster,
     wire::Wire,
@@ -388,6 +388,39 @@ async fn client_upgrades_scram_credentials() {
     let (mut wire, _) = connect(&server).await;
     let success = log_in_with_password(&mut wire, &account, &upgrade).await;
     assert_eq!(identifier(&success).to_bare(), account);
+}
+
+#[tokio::test]
+async fn unencrypted_login_gets_no_token_and_no_upgrade() {
+    const SCRAM: &str = "SCRAM-SHA-256";
+    let mut plaintext_network = Setup::default();
+    plaintext_network.c2s.plaintext_networks = transport::Network::loopback();
+    let mut optional_tls = Setup::default();
+    optional_tls.c2s.is_tls_required = false;
+
+    for setup in [plaintext_network, optional_tls] {
+        let server = Server::start_with(setup).await;
+        let account = server.account_named("juliet").await;
+        let mut stronger = server.authenticator.settings().as_ref().clone();
+        stronger.iterations *= 2;
+        server.authenticator.set_settings(stronger);
+
+        let (mut wire, features) = Connect::Plain(server.starttls).open(HOST).await;
+        assert!(!features.to_xml().contains(ns::SASL_UPGRADE), "{features:?}");
+        let scram = scram::client(SCRAM, "juliet", &wire);
+        let requests = format!(
+            "<upgrade xmlns='{}'>UPGR-{SCRAM}</upgrade>{REQUEST_TOKEN}",
+            ns::SASL_UPGRADE
+        );
+        let request = authenticate(SCRAM, scram.first_message().as_bytes(), PHONE, &requests);
+        wire.send(request).await;
+        let responded = scram::respond(&mut wire, ns::SASL2, &scram, PASSWORD).await;
+        responded.expect("the server should send a challenge");
+
+        let success = wire.element().await;
+        assert_eq!(identifier(&success), account);
+        assert!(success.find("token", ns::FAST).is_none(), "{success:?}");
+    }
 }
 
 #[tokio::test]

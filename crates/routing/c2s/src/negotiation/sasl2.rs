@@ -66,6 +66,13 @@ impl<'a> AuthenticateRequest<'a> {
         })
     }
 
+    /// Drops the requests that would put a long-lived credential on an unencrypted connection, or let an on-path
+    /// attacker obtain or replace one.
+    fn drop_credential_requests(&mut self) {
+        self.token_mechanism = None;
+        self.upgrades.clear();
+    }
+
     fn token_use(&self) -> Option<TokenUse<'a>> {
         let counter = |fast: &Element| fast.get("count").and_then(|count| count.parse().ok());
         self.fast.map(|fast| TokenUse {
@@ -102,20 +109,29 @@ impl Negotiation {
             let names = tokens.iter().map(|token| mechanism(ns::FAST, token.as_str()));
             inline = inline.child(Element::new("fast", ns::FAST).children_from(names));
         }
-        let upgrades = self.server.authenticator.offered_upgrades(&connection.host).iter();
+        let upgrades = if connection.encrypted {
+            self.server.authenticator.offered_upgrades(&connection.host)
+        } else {
+            &[]
+        };
+        let upgrade = |upgrade: &Upgrade| Element::new("upgrade", ns::SASL_UPGRADE).text(upgrade.as_str());
         Element::new("authentication", ns::SASL2)
             .children_from(offered.iter().map(|offered| mechanism(ns::SASL2, offered.as_str())))
-            .children_from(upgrades.map(|upgrade| Element::new("upgrade", ns::SASL_UPGRADE).text(upgrade.as_str())))
+            .children_from(upgrades.iter().map(upgrade))
             .child(inline)
     }
 
     /// Handles `<authenticate/>` and runs the exchange through to `<success/>` or `<failure/>`.
     pub(super) async fn sasl2(&mut self, authenticate: &Element) -> Result<Step, ConnectionError> {
         self.note_authentication();
-        let request = match AuthenticateRequest::parse(authenticate) {
+        let mut request = match AuthenticateRequest::parse(authenticate) {
             Ok(request) => request,
             Err(failure) => return self.sasl2_failed(&failure),
         };
+        if !self.peer.is_encrypted() {
+            request.drop_credential_requests();
+        }
+
         self.user_agent = UserAgent::parse(authenticate);
         self.attempt.set_software(self.user_agent.software.as_deref());
         let connection = self.connection_info();
