@@ -81,6 +81,26 @@ async fn invitee_registers_once_and_becomes_inviters_contact() {
 }
 
 #[tokio::test]
+async fn invitation_presented_before_starttls_is_forgotten() {
+    let mut setup = Setup::default();
+    setup.c2s.plaintext_networks = transport::Network::loopback();
+    let server = Server::start_with(setup).await;
+    let token = invite(server.router.storage(), HOST, |_| {}).await;
+    let (mut wire, _) = Connect::Plain(server.starttls).open(HOST).await;
+    assert_eq!(submit(&mut wire, pre_auth(&token)).await, None);
+
+    wire.send(format!("<starttls xmlns='{}'/>", ns::TLS)).await;
+    assert!(wire.element().await.is("proceed", ns::TLS));
+    wire.encrypt(HOST).await.expect("the handshake should succeed");
+    wire.open(HOST).await;
+    let rejected = submit(&mut wire, form("juliet")).await;
+    assert_eq!(rejected.as_deref(), Some("service-unavailable"));
+
+    assert_eq!(submit(&mut wire, pre_auth(&token)).await, None);
+    assert_eq!(submit(&mut wire, form("juliet")).await, None);
+}
+
+#[tokio::test]
 async fn named_invitation_reserves_and_requires_that_name() {
     let mut setup = Setup::default();
     setup.c2s.is_registration_open = true;

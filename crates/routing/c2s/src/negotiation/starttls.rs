@@ -7,7 +7,7 @@ use protocol::{Element, Jid, ns, sasl::payload};
 use storage::LoginFailure;
 use stream::{Connection, ConnectionError, starttls};
 
-use super::{LoginStep, Negotiation, Step};
+use super::{LoginStep, Negotiation, Step, user_agent::UserAgent};
 use crate::{Encryption, Protection};
 
 impl Negotiation {
@@ -37,6 +37,10 @@ impl Negotiation {
         self.attempt.advance(ConnectionStage::Tls);
         starttls::proceed(self.connection()).await?;
         self.encrypt().await?;
+
+        // RFC 6120 §5.4.3.3: forget what was received in plaintext, since an on-path attacker may have injected it.
+        self.invitation = None;
+        self.user_agent = UserAgent::default();
         Ok(Step::Restart)
     }
 
