@@ -30,12 +30,22 @@ async fn plaintext_client_cannot_authenticate_through_tls_proxy() -> Result<(), 
     let (address, _) = listen_with(&server, settings, Some(tls(&files, &[HOST.to_owned()])));
     let connector = TlsConnector::from(Arc::new(client_config()));
 
-    for (scheme, expected) in [("https", "<mechanism"), ("http", "policy-violation")] {
+    for (header, value, expected) in [
+        ("x-forwarded-proto", "https", "<mechanism"),
+        ("x-forwarded-proto", "wss", "<mechanism"),
+        ("x-forwarded-proto", "https, http", "<mechanism"),
+        ("forwarded", "for=192.0.2.1;proto=https", "<mechanism"),
+        ("x-forwarded-proto", "http", "policy-violation"),
+        ("x-forwarded-proto", "HTTP", "policy-violation"),
+        ("x-forwarded-proto", "ws", "policy-violation"),
+        ("x-forwarded-proto", "http, https", "policy-violation"),
+        ("forwarded", "for=192.0.2.1;proto=http", "policy-violation"),
+    ] {
         let mut request = format!("wss://{HOST}/ws").into_client_request()?;
         let headers = request.headers_mut();
         headers.insert("sec-websocket-protocol", HeaderValue::from_static("xmpp"));
         headers.insert("x-forwarded-for", HeaderValue::from_static("192.0.2.1"));
-        headers.insert("x-forwarded-proto", HeaderValue::from_static(scheme));
+        headers.insert(header, HeaderValue::from_static(value));
         let socket = TcpStream::connect(address).await?;
         let socket = connector.connect(ServerName::try_from(HOST)?, socket).await?;
         let (mut websocket, _) = client_async(request, socket).await?;
@@ -45,7 +55,7 @@ async fn plaintext_client_cannot_authenticate_through_tls_proxy() -> Result<(), 
         let mut after_header = websocket.skip(1);
         let reply = timeout(DEADLINE, after_header.next()).await?;
         let reply = reply.expect("server should send features or an error")?;
-        assert!(reply.to_text()?.contains(expected), "{scheme}: {reply}");
+        assert!(reply.to_text()?.contains(expected), "{header}: {value}: {reply}");
     }
     Ok(())
 }

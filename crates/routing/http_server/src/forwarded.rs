@@ -35,6 +35,17 @@ pub(crate) fn client_ip(peer: IpAddr, headers: &HeaderMap, proxies: &[Network]) 
     clients.all(|other| other == Some(client)).then_some(client)
 }
 
+/// Returns whether a proxy reports that the client connected to it without TLS. In a chain of proxies, the first entry
+/// describes the client's own connection.
+///
+/// COMPAT(Traefik, 2.1): it reports `ws` and `wss` for WebSocket handshakes.
+pub(crate) fn is_plaintext(headers: &HeaderMap) -> bool {
+    let first_entry = |name: &str| headers.get(name)?.to_str().ok()?.split(',').next();
+    let scheme = first_entry("x-forwarded-proto").or_else(|| parameter(first_entry("forwarded")?, "proto"));
+    let scheme = scheme.unwrap_or_default().trim().trim_matches('"');
+    scheme.eq_ignore_ascii_case("http") || scheme.eq_ignore_ascii_case("ws")
+}
+
 /// Returns the rightmost IP address in the header that is not a trusted proxy, since everything to its left is
 /// client-controlled.
 ///
@@ -50,7 +61,7 @@ fn last_client(name: &str, headers: &HeaderMap, is_proxy: impl Fn(IpAddr) -> boo
     let mut client = None;
     for element in elements.rev().filter(|element| !element.trim().is_empty()) {
         let node = if name == "forwarded" {
-            for_parameter(element)?
+            parameter(element, "for")?
         } else {
             element
         };
@@ -63,10 +74,10 @@ fn last_client(name: &str, headers: &HeaderMap, is_proxy: impl Fn(IpAddr) -> boo
     client
 }
 
-/// Returns the `for` parameter of a `Forwarded` element (RFC 7239 §4).
-fn for_parameter(element: &str) -> Option<&str> {
+/// Returns a parameter of a `Forwarded` element (RFC 7239 §4).
+fn parameter<'a>(element: &'a str, wanted: &str) -> Option<&'a str> {
     let mut parameters = element.split(';').filter_map(|parameter| parameter.split_once('='));
-    parameters.find_map(|(name, value)| name.trim().eq_ignore_ascii_case("for").then_some(value))
+    parameters.find_map(|(name, value)| name.trim().eq_ignore_ascii_case(wanted).then_some(value))
 }
 
 /// Parses an IP address that may be quoted, bracketed or followed by a port (RFC 7239 §6).

@@ -249,10 +249,10 @@ fn find_client(peer: SocketAddr, is_tls: bool, headers: &HeaderMap, proxies: &[N
     let ip = forwarded::client_ip(peer.ip(), headers, proxies)?;
     let is_proxy = proxies.iter().any(|network| network.contains(peer.ip()));
     // Loopback traffic never crosses a network, so it counts as encrypted. A trusted proxy is assumed to terminate the
-    // client's TLS unless `X-Forwarded-Proto` says otherwise. In that case the request counts as unencrypted, even if
+    // client's TLS unless its forwarding headers say otherwise. In that case the request counts as unencrypted, even if
     // the proxy itself connects over TLS.
     let is_trusted = is_proxy || peer.ip().to_canonical().is_loopback();
-    let is_plain = headers.get("x-forwarded-proto").is_some_and(|scheme| scheme == "http");
+    let is_plain = forwarded::is_plaintext(headers);
     let is_forwarded = ip != peer.ip().to_canonical();
     Some(HttpClient {
         address: if is_forwarded { SocketAddr::new(ip, 0) } else { peer },
