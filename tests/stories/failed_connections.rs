@@ -515,6 +515,23 @@ async fn failures_before_the_stream_are_recorded_on_every_port() {
 }
 
 #[tokio::test]
+async fn disabled_host_is_not_recorded_as_unknown() {
+    for transport in TRANSPORTS {
+        let site = Site::start().await;
+        let hosts = site.server.router.storage().hosts().list().await;
+        let mut hosts = hosts.expect("the database works");
+        hosts[0].disabled_at = Some(site.server.router.storage().now());
+        site.server.authenticator.replace_hosts(&hosts);
+        site.server.router.replace_hosts(hosts);
+
+        let _wire = site.send_header(transport, HOST).await;
+        let failure = site.only_failure().await;
+        assert_eq!(failure.reason, LoginFailure::HostDisabled, "{failure:?}");
+        assert_eq!(failure.host, Some(site.juliet.to_domain()));
+    }
+}
+
+#[tokio::test]
 async fn connection_limits_are_recorded_on_every_port() {
     let limited = ConnectionLimits {
         unlimited: Vec::new(),

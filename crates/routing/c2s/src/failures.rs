@@ -25,6 +25,17 @@ impl Server {
         })
     }
 
+    /// Notes that a stream header names no served host. Only the domain is kept, in case the rest is a credential.
+    pub fn note_unserved_host(&self, attempt: &ConnectionAttempt, header: &StreamHeader) {
+        match header.to.as_deref().and_then(|to| to.parse::<Jid>().ok()) {
+            Some(to) if self.authenticator.is_host_disabled(to.domain()) => {
+                attempt.set_host(to.to_domain());
+                attempt.fail(LoginFailure::HostDisabled);
+            }
+            to => attempt.fail_with(LoginFailure::UnknownHost, to.as_ref().map_or("", Jid::domain)),
+        }
+    }
+
     /// Records a session that a stream error ends, if its client is at fault. Scripts rarely report such errors, so
     /// their messages would otherwise disappear unnoticed.
     pub(crate) fn record_session_error(&self, session: &Session, transport: ClientTransport, error: SessionError<'_>) {
@@ -62,12 +73,6 @@ impl Server {
 pub(crate) enum SessionError<'a> {
     Closed(&'a StreamError),
     LimitExceeded(&'a StreamError),
-}
-
-/// Notes that a stream header names no served host. Only the domain is kept, in case the rest is a credential.
-pub fn note_unknown_host(attempt: &ConnectionAttempt, header: &StreamHeader) {
-    let requested = header.to.as_deref().and_then(|to| to.parse::<Jid>().ok());
-    attempt.fail_with(LoginFailure::UnknownHost, requested.as_ref().map_or("", Jid::domain));
 }
 
 pub(crate) fn describe(error: &StreamError) -> String {

@@ -44,7 +44,6 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use transport::{AcceptedConnection, ConnectionPermit, ConnectionRejection, Io, Listener, TlsServer};
 
 pub use auth::{ClientTransport, ConnectionAttempt, ConnectionStage};
-pub use failures::note_unknown_host;
 pub use peer::{Encryption, Peer, Protection};
 pub use pending_logins::PendingLogin;
 pub use settings::Settings;

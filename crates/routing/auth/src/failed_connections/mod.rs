@@ -209,7 +209,7 @@ impl AttemptNotes {
         self.0.lock().stage
     }
 
-    /// Notes the virtual host, which must be one that this server serves.
+    /// Notes the virtual host, which must exist on this server.
     pub fn set_host(&self, host: Jid) {
         self.0.lock().host = Some(host);
     }

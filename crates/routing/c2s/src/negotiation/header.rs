@@ -9,7 +9,6 @@ use storage::LoginFailure;
 use stream::{ConnectionError, header};
 
 use super::Negotiation;
-use crate::note_unknown_host;
 
 impl Negotiation {
     /// Reads the client's stream header and responds with our header and stream features.
@@ -77,7 +76,7 @@ impl Negotiation {
         let host = match &self.host {
             None => {
                 let requested = self.server.requested_host(header);
-                requested.inspect_err(|_| note_unknown_host(&self.attempt, header))?
+                requested.inspect_err(|_| self.server.note_unserved_host(&self.attempt, header))?
             }
             Some(previous) => {
                 let fallback = || self.is_openfire_compatible().then(|| previous.clone());

@@ -282,7 +282,7 @@ impl Bosh {
         }
         if let Err(error) = self.clients.requested_host(&creation_request.header) {
             attempt.advance(ConnectionStage::Stream);
-            c2s::note_unknown_host(&attempt, &creation_request.header);
+            self.clients.note_unserved_host(&attempt, &creation_request.header);
             return Err(match error.condition {
                 StreamCondition::ImproperAddressing => BoshCondition::ImproperAddressing,
                 _ => BoshCondition::HostUnknown,
