@@ -1,12 +1,23 @@
 //! Every connection that ends without a session is recorded, with its stage, reason and account.
 
-use std::{net::SocketAddr, time::Duration};
+use std::{
+    net::{IpAddr, Ipv4Addr, SocketAddr},
+    sync::Arc,
+    time::Duration,
+};
 
-use auth::{ClientTransport, ConnectionStage, FailedConnection};
+use async_trait::async_trait;
+use auth::{
+    AuthBackends, BackendRequirements, ClientTransport, ConnectionStage, Decision, FailedConnection, LoginAttempt,
+    LoginCredential, LoginKind, PolicyRejection, Screening,
+};
 use futures_util::future::join_all;
 use http_server::HttpSettings;
-use protocol::{Jid, ns, sasl::payload};
-use storage::{Lock, LoginFailure};
+use protocol::{
+    Jid, ns,
+    sasl::{Failure, payload},
+};
+use storage::{Credentials, Lock, Login, LoginFailure};
 use testkit::{
     client::{Connect, UnboundClient, authenticate},
     databases::Kind,
@@ -17,7 +28,7 @@ use testkit::{
 use tokio::time::{sleep, timeout};
 use transport::{ConnectionLimits, Network};
 
-use crate::web_clients::listen_with_limits;
+use crate::{scram, web_clients::listen_with_limits};
 
 const TRANSPORTS: [ClientTransport; 4] = [
     ClientTransport::Tcp,
@@ -213,6 +224,15 @@ fn expectation(reason: LoginFailure) -> Option<(ConnectionStage, Account)> {
         | Reason::WrongPassword
         | Reason::CredentialsRejected
         | Reason::HostDisabled
+        | Reason::NoKey
+        | Reason::NoPassword
+        | Reason::BadToken
+        | Reason::NotApproved
+        | Reason::Blocked
+        | Reason::NotInBackend
+        | Reason::DisabledInBackend
+        | Reason::BackendUnavailable
+        | Reason::PolicyDenied
         | Reason::Locked => (Authentication, Account::Known),
         Reason::NotBound | Reason::ProtocolViolation | Reason::ResourceConflict | Reason::SessionLimit => {
             (Bind, Account::Known)
@@ -232,16 +252,6 @@ fn expectation(reason: LoginFailure) -> Option<(ConnectionStage, Account)> {
         | Reason::TlsAborted
         | Reason::TlsRequired
         | Reason::StanzaLimit => return None,
-        // These take the same path as `WrongPassword` or `HostDisabled`.
-        Reason::NoKey
-        | Reason::NoPassword
-        | Reason::BadToken
-        | Reason::NotApproved
-        | Reason::Blocked
-        | Reason::NotInBackend
-        | Reason::DisabledInBackend
-        | Reason::BackendUnavailable
-        | Reason::PolicyDenied => return None,
         // No client can cause this.
         Reason::Unknown => return None,
     })
@@ -322,6 +332,15 @@ async fn provoke(site: &Site, transport: ClientTransport, reason: LoginFailure) 
             locked.expect("the database works");
             site.try_sasl(transport, "PLAIN", &correct).await
         }
+        LoginFailure::NoKey
+        | LoginFailure::NoPassword
+        | LoginFailure::BadToken
+        | LoginFailure::NotApproved
+        | LoginFailure::Blocked
+        | LoginFailure::NotInBackend
+        | LoginFailure::DisabledInBackend
+        | LoginFailure::BackendUnavailable
+        | LoginFailure::PolicyDenied => provoke_rejection(site, transport, reason).await,
         LoginFailure::NotBound => leave(site.log_in(transport).await.wire, transport).await,
         LoginFailure::ProtocolViolation => {
             let mut wire = site.log_in(transport).await.wire;
@@ -343,6 +362,103 @@ async fn provoke(site: &Site, transport: ClientTransport, reason: LoginFailure) 
         _ => unreachable!("{reason:?} has no expectation"),
     };
     vec![wire]
+}
+
+/// Makes the server reject a well-formed login to Juliet's account for `reason`.
+async fn provoke_rejection(site: &Site, transport: ClientTransport, reason: LoginFailure) -> Wire {
+    let authenticator = &site.server.authenticator;
+    let accounts = site.server.router.storage().accounts();
+    let juliet = site.juliet_id().await;
+    match reason {
+        LoginFailure::NoKey | LoginFailure::NoPassword => {
+            let old = accounts.credentials(juliet).await.expect("the database works");
+            let old = old.expect("the account exists");
+            let mut new = Credentials::default();
+            if reason == LoginFailure::NoKey {
+                new.sha1.clone_from(&old.sha1);
+            }
+            let replaced = accounts.upgrade_credentials(juliet, &old, &new).await;
+            assert!(replaced.expect("the database works"));
+        }
+        LoginFailure::NotApproved => {
+            let locked = accounts.set_lock(juliet, Some(&Lock::pending_approval())).await;
+            locked.expect("the database works");
+        }
+        LoginFailure::Blocked => {
+            for guess in 0..2 * authenticator.settings().failures_per_address {
+                authenticator.count_wrong_secret(LoginKind::Xmpp, Ipv4Addr::LOCALHOST.into(), &guess.to_string());
+            }
+        }
+        LoginFailure::PolicyDenied => authenticator.set_screening(Arc::new(RejectLogins)),
+        LoginFailure::BackendUnavailable => authenticator.set_backends(Arc::new(Backend(Decision::Unavailable))),
+        _ => authenticator.set_backends(Arc::new(Backend(Decision::Rejected(reason)))),
+    }
+
+    match reason {
+        LoginFailure::NoKey => {
+            let mut wire = site.open(transport).await;
+            let scram = scram::client("SCRAM-SHA-256", "juliet", &wire);
+            wire.send(auth("SCRAM-SHA-256", &scram.first_message())).await;
+            let responded = scram::respond(&mut wire, ns::SASL, &scram, PASSWORD).await;
+            responded.expect("the server should send a challenge");
+            wire.element().await;
+            leave(wire, transport).await
+        }
+        LoginFailure::BadToken => site.try_sasl(transport, "PLAIN", "\0juliet\0e30.e30.hunter2").await,
+        _ => {
+            site.try_sasl(transport, "PLAIN", &format!("\0juliet\0{PASSWORD}"))
+                .await
+        }
+    }
+}
+
+/// An authentication backend that makes the same decision for every login.
+struct Backend(Decision);
+
+#[async_trait]
+impl AuthBackends for Backend {
+    fn requirements(&self, _: &str) -> Option<BackendRequirements> {
+        Some(BackendRequirements {
+            needs_plaintext: false,
+            accepts_tokens: true,
+        })
+    }
+
+    fn has_backend(&self, _: &str, _: &str) -> bool {
+        false
+    }
+
+    fn token_challenge(&self, _: &str) -> String {
+        "{}".to_owned()
+    }
+
+    fn jid_from_token(&self, _: &str, _: &str) -> Result<Jid, Failure> {
+        Err(Failure::not_authorized())
+    }
+
+    async fn decide(&self, _: &Jid, _: Option<&Login>, _: LoginCredential<'_>) -> Decision {
+        self.0.clone()
+    }
+
+    async fn has_user(&self, _: &Jid) -> Option<bool> {
+        Some(false)
+    }
+}
+
+struct RejectLogins;
+
+#[async_trait]
+impl Screening for RejectLogins {
+    async fn screen_login(&self, _: LoginAttempt<'_>) -> Result<(), PolicyRejection> {
+        Err(PolicyRejection {
+            text: "outside office hours".to_owned(),
+            is_temporary: false,
+        })
+    }
+
+    async fn screen_registration(&self, _: &Jid, _: IpAddr) -> Result<(), PolicyRejection> {
+        Ok(())
+    }
 }
 
 async fn check(transport: ClientTransport, reason: LoginFailure, (stage, account): (ConnectionStage, Account)) {
@@ -383,6 +499,23 @@ async fn failure_is_stored_with_its_account() {
     let site = Site::start_on_any_database(Setup::default(), HttpSettings::default()).await;
     let _connections = provoke(&site, ClientTransport::Tcp, LoginFailure::SaslAbandoned).await;
     assert_eq!(site.stored_failure().await, (LoginFailure::SaslAbandoned, 1));
+}
+
+#[tokio::test]
+async fn disabled_host_is_not_recorded_as_unknown() {
+    for transport in TRANSPORTS {
+        let site = Site::start().await;
+        let hosts = site.server.router.storage().hosts().list().await;
+        let mut hosts = hosts.expect("the database works");
+        hosts[0].disabled_at = Some(site.server.router.storage().now());
+        site.server.authenticator.replace_hosts(&hosts);
+        site.server.router.replace_hosts(hosts);
+
+        let _wire = site.send_header(transport, HOST).await;
+        let failure = site.only_failure().await;
+        assert_eq!(failure.reason, LoginFailure::HostDisabled, "{failure:?}");
+        assert_eq!(failure.host, Some(site.juliet.to_domain()));
+    }
 }
 
 #[tokio::test]
@@ -511,23 +644,6 @@ async fn failures_before_the_stream_are_recorded_on_every_port() {
         let failure = site.only_failure().await;
         let case = format!("{port:?} {}: {failure:?}", bytes.escape_ascii());
         assert_eq!((failure.transport, failure.reason), (transport, reason), "{case}");
-    }
-}
-
-#[tokio::test]
-async fn disabled_host_is_not_recorded_as_unknown() {
-    for transport in TRANSPORTS {
-        let site = Site::start().await;
-        let hosts = site.server.router.storage().hosts().list().await;
-        let mut hosts = hosts.expect("the database works");
-        hosts[0].disabled_at = Some(site.server.router.storage().now());
-        site.server.authenticator.replace_hosts(&hosts);
-        site.server.router.replace_hosts(hosts);
-
-        let _wire = site.send_header(transport, HOST).await;
-        let failure = site.only_failure().await;
-        assert_eq!(failure.reason, LoginFailure::HostDisabled, "{failure:?}");
-        assert_eq!(failure.host, Some(site.juliet.to_domain()));
     }
 }
 
