@@ -7,6 +7,7 @@
 //! Two names are reserved. A session activates them to become invisible or visible again (XEP-0126 §3.1, §3.3), and
 //! the blocklist applies in both cases.
 
+mod lease;
 mod rules;
 mod stored;
 
@@ -24,6 +25,7 @@ use crate::{
     },
     errors,
 };
+use lease::exclusively;
 use rules::{denied_jids, is_invisible_list, unsupported};
 use stored::{Denied, StoredLists, list_element};
 
@@ -48,6 +50,7 @@ pub(super) async fn handle_iq(feature: &Blocking, request: &Request) -> IqResult
         session.set_flag(INTERESTED_FLAG);
     }
 
+    let cx = &request.cx;
     let load = || Lists::load(feature, request, account);
     match parsed {
         PrivacyRequest::Get(name) if name == INVISIBLE_LIST => Ok(Some(presence_list(INVISIBLE_LIST, "deny"))),
@@ -68,16 +71,25 @@ pub(super) async fn handle_iq(feature: &Blocking, request: &Request) -> IqResult
             let list = list_element(&name, load().await?.find(&name)?);
             Ok(Some(Element::new("query", ns::PRIVACY_LISTS).child(list)))
         }
-        PrivacyRequest::Set(name, rules) if rules.is_empty() => load().await?.remove(&name).await,
-        PrivacyRequest::Set(name, rules) => load().await?.store(&name, &rules).await,
+        PrivacyRequest::Set(name, rules) if rules.is_empty() => {
+            exclusively(cx, account, async { load().await?.remove(&name).await }).await
+        }
+        PrivacyRequest::Set(name, rules) => {
+            exclusively(cx, account, async { load().await?.store(&name, &rules).await }).await
+        }
         PrivacyRequest::SetActive(Some(name)) => {
-            let lists = load().await?;
-            lists.check_unblocks_nobody(&name)?;
-            lists.select(&name).await?;
+            let select = async {
+                let lists = load().await?;
+                lists.check_unblocks_nobody(&name)?;
+                lists.select(&name).await
+            };
+            exclusively(cx, account, select).await?;
             activate(request, Active::Blocklist).await
         }
-        PrivacyRequest::SetDefault(Some(name)) => load().await?.select(&name).await,
-        PrivacyRequest::SetDefault(None) if blocked_jids(account).is_empty() => Ok(None),
+        PrivacyRequest::SetDefault(Some(name)) => {
+            exclusively(cx, account, async { load().await?.select(&name).await }).await
+        }
+        PrivacyRequest::SetDefault(None) if blocked_jids(cx, account).await?.is_empty() => Ok(None),
         PrivacyRequest::SetDefault(None) => Err(StanzaError::with_text(
             Condition::NotAcceptable,
             "the blocklist cannot be disabled; remove JIDs from the list instead",
@@ -85,13 +97,13 @@ pub(super) async fn handle_iq(feature: &Blocking, request: &Request) -> IqResult
     }
 }
 
-/// An account's lists, loaded for one request.
+/// An account's lists, loaded for one request. A request that changes them must load them [`exclusively`].
 struct Lists<'a> {
     feature: &'a Blocking,
     request: &'a Request,
     account: &'a Account,
     stored: StoredLists,
-    /// The blocklist as it was when the request arrived.
+    /// The blocklist as it was before this request's changes.
     blocked: Denied,
 }
 
@@ -106,7 +118,7 @@ impl<'a> Lists<'a> {
             request,
             account,
             stored,
-            blocked: blocked_jids(account),
+            blocked: blocked_jids(&request.cx, account).await?,
         })
     }
 
@@ -180,12 +192,7 @@ impl<'a> Lists<'a> {
         }
 
         self.unblock_others(&Denied::new()).await?;
-        self.stored.selected = None;
-        // The unnamed blocklist takes its initial name back from any inactive list that had it.
-        let initial_name = self.stored.blocklist_name().to_owned();
-        if let Some(denied) = self.stored.inactive.remove(&initial_name) {
-            self.stored.inactive.insert(format!("{initial_name} (old)"), denied);
-        }
+        self.stored.deselect();
         self.save(self.blocked.is_empty().then_some(name)).await
     }
 
@@ -327,12 +334,12 @@ fn presence_list(list: &str, action: &str) -> Element {
 }
 
 /// Returns the blocklist, without any entries that predate the current JID validation rules.
-fn blocked_jids(account: &Account) -> Denied {
-    let Some(profile) = account.loaded_profile() else {
-        return Denied::new();
-    };
-    let blocked = profile.blocked();
-    blocked.addresses().filter_map(|address| address.parse().ok()).collect()
+///
+/// This reads the database, because the cached profile can lag behind a change made on another node.
+async fn blocked_jids(cx: &Context, account: &Account) -> Result<Denied, StanzaError> {
+    let addresses = cx.storage().blocking().list(account.id).await;
+    let addresses = addresses.map_err(|error| cx.unavailable("reading a blocklist", &error))?;
+    Ok(addresses.iter().filter_map(|address| address.parse().ok()).collect())
 }
 
 fn named_element(element: &str, list: &str) -> Element {

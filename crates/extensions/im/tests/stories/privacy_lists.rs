@@ -1,6 +1,9 @@
 //! XEP-0016: Privacy Lists, for clients that do not support the blocking command.
 
+use std::time::Duration;
+
 use protocol::{Condition, Kind, PresenceType, ns};
+use storage::SendAttempt;
 use testkit::{
     stanza_errors::next_error_condition,
     test_router::{Client, Harness},
@@ -431,17 +434,85 @@ async fn only_changing_the_default_list_unblocks() {
     assert!(!reaches(&mut tybalt, &mut juliet).await);
 }
 
+/// Sends one request from each device at the same time. All of them must succeed.
+async fn change_at_once([one, two, three]: &mut [Client; 3], [first, second, third]: [String; 3]) {
+    tokio::join!(changes(one, &first), changes(two, &second), changes(three, &third));
+}
+
 #[tokio::test]
-async fn private_storage_cannot_overwrite_privacy_lists() {
+async fn simultaneous_edits_lose_no_list() {
+    let harness = Harness::open().await;
+    let mut juliet = harness.online(JULIET).await;
+    let names = ["home", "play", "work"];
+    let mut devices = [
+        harness.online("juliet@localhost/desk").await,
+        harness.online("juliet@localhost/phone").await,
+        harness.online("juliet@localhost/tablet").await,
+    ];
+    let own_list = |name| list(name, &TYBALT.replace("tybalt", name));
+
+    change_at_once(&mut devices, names.map(own_list)).await;
+    // Each selection swaps the blocklist's entries with those of an inactive list.
+    for _ in 0..3 {
+        change_at_once(&mut devices, names.map(|name| format!("<default name='{name}'/>"))).await;
+    }
+
+    changes(&mut juliet, "<default name='home'/>").await;
+    for name in names {
+        gets(&mut juliet, &format!("<list name='{name}'/>"), &own_list(name)).await;
+    }
+}
+
+#[tokio::test]
+async fn change_interrupted_by_a_crash_does_not_lock_lists_forever() {
+    let harness = Harness::open().await;
+    let mut juliet = harness.online(JULIET).await;
+    let storage = harness.router.storage();
+    let abandoned = SendAttempt {
+        key_hash: format!("privacy:{}", juliet.session.account.id.get()).into_bytes(),
+        request_hash: Vec::new(),
+        message_id: "crashed".to_owned(),
+        claimed_at: storage::earlier(storage.now(), Duration::from_secs(120)),
+        is_sent: false,
+    };
+    let keys = storage.idempotency_keys();
+    keys.claim(&abandoned).await.expect("a database");
+
+    assert_eq!(changes(&mut juliet, &list("work", TYBALT)).await, ["work"]);
+    let is_still_held = keys.reclaim(&abandoned, storage.now()).await.expect("a database");
+    assert!(!is_still_held);
+}
+
+#[tokio::test]
+async fn list_that_yields_its_name_replaces_no_other_list() {
+    let harness = Harness::open().await;
+    let mut juliet = harness.online(JULIET).await;
+    let paris = TYBALT.replace("tybalt", "paris");
+    for items in [TYBALT, &paris] {
+        changes(&mut juliet, &list("blocked", items)).await;
+        changes(&mut juliet, &list("work", "<item action='allow' order='1'/>")).await;
+        changes(&mut juliet, "<default name='work'/>").await;
+        changes(&mut juliet, "<list name='work'/>").await;
+    }
+
+    for (name, items) in [("blocked (old)", TYBALT), ("blocked (old 2)", &paris)] {
+        gets(&mut juliet, &format!("<list name='{name}'/>"), &list(name, items)).await;
+    }
+}
+
+#[tokio::test]
+async fn private_storage_cannot_read_or_overwrite_privacy_lists() {
     let harness = Harness::open().await;
     let mut juliet = harness.online(JULIET).await;
     let forged = "<query xmlns='jabber:iq:privacy'><default name='work'/></query>";
-    juliet
-        .sends(&format!(
-            "<iq type='set' id='p'><query xmlns='jabber:iq:private'>{forged}</query></iq>"
-        ))
-        .await;
-    assert_eq!(next_error_condition(&mut juliet), Condition::NotAcceptable);
+    for kind in ["get", "set"] {
+        juliet
+            .sends(&format!(
+                "<iq type='{kind}' id='p'><query xmlns='jabber:iq:private'>{forged}</query></iq>"
+            ))
+            .await;
+        assert_eq!(next_error_condition(&mut juliet), Condition::NotAcceptable, "{kind}");
+    }
 }
 
 testkit::across_nodes![
@@ -449,6 +520,7 @@ testkit::across_nodes![
     selected_list_is_enforced_whatever_its_name,
     other_devices_follow_the_selected_list,
     only_changing_the_default_list_unblocks,
+    simultaneous_edits_lose_no_list,
     privacy_list_blocks_its_jids,
     pushes_use_each_clients_protocol,
     only_server_can_push_privacy_list_changes,

@@ -60,6 +60,22 @@ impl StoredLists {
             .map_err(|error| errors::storage(cx, "storing privacy lists", &error, Condition::PolicyViolation))
     }
 
+    /// Gives the blocklist its initial name back, and renames any inactive list that has that name.
+    pub(super) fn deselect(&mut self) {
+        self.selected = None;
+        let Some(denied) = self.inactive.remove(INITIAL_NAME) else {
+            return;
+        };
+
+        let mut name = format!("{INITIAL_NAME} (old)");
+        let mut number = 1;
+        while self.inactive.contains_key(&name) {
+            number += 1;
+            name = format!("{INITIAL_NAME} (old {number})");
+        }
+        self.inactive.insert(name, denied);
+    }
+
     /// Returns the name under which clients see the blocklist.
     pub(super) fn blocklist_name(&self) -> &str {
         self.selected.as_deref().unwrap_or(INITIAL_NAME)
