@@ -39,10 +39,12 @@ pub fn sync_displayed<'a>(router: &'a Arc<Router>, flow: &'a mut RoutingState<'_
     let identifies_chat = !flow.stanza.kind.is_error() && !flow.stanza.has("addresses", ns::ADDRESSES);
     // Live chat continues during a database outage, so it must not queue up behind this write.
     let can_store = !sender.account.is_anonymous && !router.storage().is_unavailable();
+    // Privileged components and API tokens send from the bare JID. Their permission covers messages, not private nodes.
+    let is_own_client = !sender.jid.is_bare();
     let Some(pubsub) = router.features().find::<Pubsub>() else {
         return Verdict::Continue;
     };
-    if !identifies_chat || !can_store {
+    if !identifies_chat || !can_store || !is_own_client {
         return Verdict::Continue;
     }
 

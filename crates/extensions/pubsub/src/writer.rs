@@ -34,8 +34,8 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 /// request spent in transit.
 const START_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Asks the writer to execute a write: an IQ, or a message with a [read position](displayed). The response is the cost to charge the sender, or `None` if the stanza is
-/// malformed.
+/// Asks the writer to execute a write: an IQ, or a message with a [read position](displayed). The response is the cost
+/// to charge the sender, or `None` if the stanza is malformed.
 #[derive(Serialize, Deserialize)]
 struct ForwardedWrite {
     is_guest: bool,

@@ -124,4 +124,22 @@ async fn read_position_is_stripped_even_if_it_is_not_published() {
     assert_only_marker(&received(&mut desk), "her other device");
 }
 
+/// Components and API tokens that may send messages for an account have no access to its private nodes.
+#[tokio::test]
+async fn message_sent_on_behalf_of_account_publishes_no_read_position() {
+    let harness = Harness::open().await;
+    let mut romeo = harness.online("romeo@localhost/orchard").await;
+    let mut desk = device(&harness, "juliet@localhost/desk").await;
+    let juliet = harness.account("juliet@localhost").await;
+    romeo.skips();
+
+    let xml = format!("<message xmlns='jabber:client' type='chat' to='romeo@localhost'>{MARKER}{POSITION}</message>");
+    let message = Stanza::parse(xml.as_bytes()).expect("a valid message");
+    harness.router.send_as(&juliet, message).await.expect("an active node");
+    harness.router.settled().await;
+
+    assert_only_marker(&received(&mut romeo), "the recipient");
+    assert_only_marker(&received(&mut desk), "her own device");
+}
+
 testkit::across_nodes![read_position_reaches_own_devices_and_nobody_else];
