@@ -197,11 +197,12 @@ fn account_page_shows_reason_for_failed_logins() -> Result<()> {
     let response = fixture.api_client("reader", &["read-only"]).get(&page);
     assert_eq!(response.is(200).json()["last_failed_login"]["reason"], "wrong password");
     let log = std::fs::read_to_string(fixture.server.home().log_file())?;
-    for (account, reason) in [(&alice, "wrong password"), (&nobody, "no such account")] {
+    for (account, reason) in [(alice.as_str(), "wrong password"), ("(unknown)", "no such account")] {
         let expected = format!("login failed: {reason} account=\"{account}\" address=127.0.0.1");
         assert!(log.contains(&expected), "{expected}: {log}");
     }
     assert!(!log.contains(SECRET));
+    assert!(!log.contains(&nobody), "an unknown name may be a password: {log}");
     Ok(())
 }
 

@@ -19,7 +19,7 @@ def attack():
 
     # The guide lowers the lockout threshold, so these come from a blocked IP address.
     for name in ["tybalt", "paris", "last"]:
-        fail_login(name, "Gajim")
+        fail_login(name, f"{name}-client")
 
 
 def fail_login(name, software):
@@ -62,6 +62,7 @@ def check(filter_file, log_file):
 
     failures = [line for line in lines if "login failed" in line]
     assert any(VICTIM in line for line in failures), "the injection attempts were not logged"
+    assert not any("tybalt@" in line for line in lines), "a name without an account was logged"
     reasons = {json.loads(line)["message"].removeprefix("login failed: ") for line in failures}
     assert reasons == set(definition["reasons"].split("|")), f"the log has these reasons: {reasons}"
 

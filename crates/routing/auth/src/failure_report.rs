@@ -21,6 +21,9 @@ const WRITE_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum number of accounts per batch. Failures for any others are only logged.
 const MAX_ACCOUNTS_PER_BATCH: usize = 256;
 
+/// Stands in for a login name that has no account, since it may be a password typed into the wrong field.
+pub const UNKNOWN_ACCOUNT: &str = "(unknown)";
+
 /// Maximum number of failures queued for writing.
 pub(crate) const MAX_QUEUED_FAILURES: usize = 10_000;
 
@@ -50,7 +53,7 @@ impl Inner {
         account: Option<AccountId>,
         reason: LoginFailure,
     ) {
-        self.log_failure(connection, name, reason);
+        self.log_failure(connection, name, account, reason);
         connection.notes.fail_reported(reason);
         if let Some(account) = account {
             self.store_failure(account, reason, connection.address, connection.software.clone());
@@ -79,7 +82,7 @@ impl Inner {
     }
 
     /// Logs a failure, rate-limited per account and IP address.
-    fn log_failure(&self, connection: &ConnectionInfo, name: &str, reason: LoginFailure) {
+    fn log_failure(&self, connection: &ConnectionInfo, name: &str, account: Option<AccountId>, reason: LoginFailure) {
         let attempt = Attempt {
             source: LoginSource::new(connection.kind, connection.address),
             target: self.lockout.target(&connection.host, name),
@@ -87,9 +90,9 @@ impl Inner {
         if !self.lockout.should_log(attempt, self.clock.now()) {
             return;
         }
-        // Log only valid localparts, since anything else may be a password typed into the wrong field.
-        let account = Jid::from_parts(Some(name), &connection.host, None);
-        let account = account.map_or_else(|_| "(not an address)".to_owned(), |jid| jid.to_string());
+        // fail2ban filters expect this field in every line.
+        let jid = account.and_then(|_| Jid::from_parts(Some(name), &connection.host, None).ok());
+        let account = jid.as_ref().map_or(UNKNOWN_ACCOUNT, Jid::as_str);
         let address = connection.address;
         let login = connection.kind;
         let client = connection.software.as_deref().unwrap_or_default();

@@ -79,6 +79,7 @@ pub use failed_connections::{
     AttemptNotes, ClientTransport, ConnectionAttempt, ConnectionStage, FailedConnection, FailureEntry, FailureSnapshot,
     FailureTotal, Occurrences,
 };
+pub use failure_report::UNKNOWN_ACCOUNT;
 pub use invitation::InvitationToken;
 pub use lockout::{LimitedSource, LoginEvent, LoginKind, LoginSource, Outcome, SharedFailures, SourceFailures};
 pub use login_policy::{LoginAttempt, PolicyRejection, Screening};

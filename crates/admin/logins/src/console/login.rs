@@ -8,7 +8,7 @@
 use std::net::IpAddr;
 
 use auth::{
-    LoginKind,
+    LoginKind, UNKNOWN_ACCOUNT,
     admission::{EntryPoint, Grant, Subject},
     totp,
 };
@@ -18,7 +18,7 @@ use ops::{
     access::{Token, decrypt_secret, recovery, strip_whitespace},
     accounts::Password,
     audit::Entry,
-    lookup::parse_account_jid,
+    lookup::{find_account, parse_account_jid},
 };
 use protocol::{Jid, sasl::FailureCondition};
 use storage::{AccountId, PendingConsoleLogin};
@@ -297,12 +297,12 @@ impl Logins {
         Err(LoginError::WrongCode)
     }
 
-    /// Records a failed login. An invalid JID is redacted, because it may be a password typed into the wrong field.
+    /// Records a failed login. A name without an account is redacted.
     async fn record_failed_login(&self, local: &str, domain: &str, from: IpAddr) {
         let address = format!("{local}@{domain}");
         let target = match parse_account_jid(&address) {
-            Ok((jid, _)) => jid.to_string(),
-            Err(_) => "(not an address)".to_owned(),
+            Ok((jid, _)) if matches!(find_account(&self.storage, &jid).await, Ok(Some(_))) => jid.to_string(),
+            _ => UNKNOWN_ACCOUNT.to_owned(),
         };
         self.failed_logins
             .record_failure(from, &target, self.storage.now())

@@ -402,7 +402,7 @@ async fn failed_logins_share_one_audit_entry_per_ip_and_minute() {
         ("a@one.example", "wrong", FROM),
         ("b@one.example", "secret", FROM),
         ("hunter2\0", "a", FROM),
-        ("hunter2\0", "a", elsewhere),
+        ("hunter2", "a", elsewhere),
     ] {
         let rejected = fixture
             .subsystem::<Logins>()
@@ -429,7 +429,7 @@ async fn failed_logins_share_one_audit_entry_per_ip_and_minute() {
     assert_eq!(
         seen,
         [
-            ("198.51.100.9", "(not an address)", "refused"),
+            ("198.51.100.9", "(unknown)", "refused"),
             ("192.0.2.7", "a@one.example", "refused 3 times within a minute"),
         ]
     );
