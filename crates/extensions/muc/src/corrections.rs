@@ -1,14 +1,18 @@
 //! Links a message to its corrections (XEP-0308). Users see them as one message, so they are retracted together.
 //!
 //! A correction names a client-assigned ID, which is neither unique nor authenticated. It therefore applies only to
-//! the same author's most recent message with that ID.
+//! the same author's most recent message with that ID. A message that clients do not display never takes over an ID,
+//! or a spammer could use one to detach a correction from the message that a moderator sees.
 
 use std::{collections::HashMap, sync::Arc};
 
-use protocol::{Element, Jid, Stanza, xep::retraction};
+use protocol::{Element, Jid, Stanza, ns, xep::retraction};
 use storage::{ArchiveFilter, LogId, PageEnd, RoomId, Storage, StorageError};
 
-use crate::{message_log::LoggedMessage, state::HistoryCache};
+use crate::{
+    message_log::{LoggedMessage, has_text, is_tombstone},
+    state::HistoryCache,
+};
 
 const NS: &str = "urn:xmpp:message-correct:0";
 /// Number of the author's stored messages to search on each side of a retracted one. The room waits meanwhile.
@@ -31,7 +35,11 @@ pub(crate) fn versions<'a>(
         let original =
             corrected_id(&message.stanza).map_or(message.id, |id| *originals.entry(id).or_insert(message.id));
         // Older clients name the previous correction instead of the original, so record the IDs of both.
-        originals.extend(ids(message).map(|id| (id, original)));
+        for id in ids(message) {
+            if is_displayed(message) || !originals.contains_key(&id) {
+                originals.insert(id, original);
+            }
+        }
         by_original.entry(original).or_default().push(Arc::clone(message));
         if message.id == target.id {
             target_original = original;
@@ -96,10 +104,12 @@ async fn search(
     Ok(messages)
 }
 
-/// Finds the latest cached message that `author` sent with this ID.
+/// Finds the latest cached message that `author` sent with this ID, preferring one that clients display.
 pub(crate) fn find_own<'a>(cache: &'a HistoryCache, author: &Jid, id: &str) -> Option<&'a Arc<LoggedMessage>> {
-    let mut messages = cache.iter().rev();
-    messages.find(|message| message.sender.bare_str() == author.bare_str() && ids(message).any(|own| own == id))
+    cache
+        .iter()
+        .filter(|message| message.sender.bare_str() == author.bare_str() && ids(message).any(|own| own == id))
+        .max_by_key(|message| (is_displayed(message), message.id))
 }
 
 /// Returns the ID of the message that `message` corrects, or `None` if it is not a correction.
@@ -107,9 +117,16 @@ pub(crate) fn corrected_id(message: &Stanza) -> Option<String> {
     message.find("replace", NS)?.attr("id")
 }
 
-/// Returns a correction's `<replace/>` element, without any content that its author added.
-pub(crate) fn link(message: &Stanza) -> Option<Element> {
-    corrected_id(message).map(|id| Element::new("replace", NS).attr("id", id))
+/// Returns the elements that link a message to its other versions, without any content that its author added.
+pub(crate) fn links(message: &Stanza) -> Vec<Element> {
+    let replace = corrected_id(message).map(|id| Element::new("replace", NS).attr("id", id));
+    let origin = retraction::origin_id(message).map(|id| Element::new("origin-id", ns::STANZA_IDS).attr("id", id));
+    replace.into_iter().chain(origin).collect()
+}
+
+/// Returns whether clients display a message, or did so until it was retracted.
+fn is_displayed(message: &LoggedMessage) -> bool {
+    has_text(&message.stanza) || is_tombstone(&message.stanza)
 }
 
 /// Returns the IDs by which clients refer to a message.

@@ -65,19 +65,29 @@ pub(crate) fn is_tombstone(message: &Stanza) -> bool {
     message.has("retracted", ns::RETRACT)
 }
 
+/// Returns whether a message has a body in the history and the archive.
+pub(crate) fn has_text(message: &Stanza) -> bool {
+    message.has("body", ns::CLIENT) && !has_retraction_fallback(message)
+}
+
 /// Removes a retraction's fallback text (XEP-0428), which is noise to a reader who never saw the retracted message.
 fn strip_retraction_fallback(message: &mut Stanza) {
-    let is_marker = |child: &Child| {
-        child.is("fallback", ns::FALLBACK)
-            && child
-                .attr("for")
-                .is_none_or(|feature| feature.contains("message-retract"))
-    };
-    if message.children.iter().any(is_marker) && retraction::find(message).is_some() {
+    if has_retraction_fallback(message) {
         message
             .children
-            .retain(|child| !is_marker(child) && !child.is("body", ns::CLIENT));
+            .retain(|child| !is_fallback_marker(child) && !child.is("body", ns::CLIENT));
     }
+}
+
+fn has_retraction_fallback(message: &Stanza) -> bool {
+    message.children.iter().any(is_fallback_marker) && retraction::find(message).is_some()
+}
+
+fn is_fallback_marker(child: &Child) -> bool {
+    child.is("fallback", ns::FALLBACK)
+        && child
+            .attr("for")
+            .is_none_or(|feature| feature.contains("message-retract"))
 }
 
 /// Parses a row of a room's log into the message to show in the archive. Logs an error and returns `None` if the row is

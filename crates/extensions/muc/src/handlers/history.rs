@@ -4,11 +4,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use jiff::Timestamp;
-use protocol::{Stanza, ns, xep::retraction};
+use protocol::{Stanza, xep::retraction};
 use storage::{LogId, ServerClock};
 
 use crate::{
-    message_log::{LoggedMessage, is_subject_change, is_tombstone},
+    message_log::{LoggedMessage, has_text, is_subject_change, is_tombstone},
     request::HistoryLimits,
     room_request::RoomRequest,
     state::RoomState,
@@ -51,8 +51,8 @@ pub(crate) fn needs_older_history(room: &RoomState, limits: HistoryLimits, now: 
 /// up after a spammer would leave newcomers with no conversation to read.
 fn uses_slot(message: &LoggedMessage) -> bool {
     let stanza = &message.stanza;
-    let has_text = stanza.has("body", ns::CLIENT) && !stanza.has("fallback", ns::FALLBACK);
-    has_text || !is_tombstone(stanza) && retraction::find(stanza).is_none()
+    let is_cleanup = is_tombstone(stanza) || retraction::find(stanza).is_some();
+    has_text(stanza) || !is_cleanup
 }
 
 /// Returns the maximum number of messages to send and the earliest timestamp to include.

@@ -177,10 +177,10 @@ fn replace_with_tombstones(
     for version in &versions {
         let mut stanza = version.stanza.clone();
         stanza.children.retain(|child| child.is("occupant-id", ns::OCCUPANT_ID));
-        // The link lets clients show a single tombstone, and lets a retry find the remaining versions.
+        // The links let clients show a single tombstone, and let the room recognize the remaining and future versions.
         let elements = markers(&version.stanza)
             .into_iter()
-            .chain(corrections::link(&version.stanza));
+            .chain(corrections::links(&version.stanza));
         stanza
             .children
             .extend(elements.map(|element| Child::from_element(&element)));

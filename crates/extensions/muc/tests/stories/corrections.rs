@@ -143,6 +143,53 @@ async fn moderated_message_cannot_be_restored_by_a_correction() {
 }
 
 #[tokio::test]
+async fn invisible_message_with_the_same_id_does_not_shield_a_correction() {
+    let bogus_retraction = format!("{}/>{FALLBACK}", retraction("unknown"));
+    for content in ["<store xmlns='urn:xmpp:hints'/>", &bogus_retraction] {
+        let (server, mut crone, _wicca, mut hag) = coven().await;
+        let decoy = format!("<message type='groupchat' id='1' to='{ROOM}'>{content}</message>");
+        let original = write(&mut hag, "1", None, "hello").await;
+        hag.sends(&decoy).await;
+        write(&mut hag, "2", Some("1"), "potions").await;
+        crone.sends(&moderate(&original)).await;
+        for kept in newcomer_sees(&server).await {
+            assert!(!kept.contains("potions"), "{kept}");
+        }
+
+        hag.sends(&decoy).await;
+        hag.skips();
+        let error = send_expecting_error(&mut hag, &message("3", Some("1"), "free potions")).await;
+        assert_eq!(error, Condition::NotAcceptable, "{content}");
+    }
+}
+
+#[tokio::test]
+async fn moderated_message_cannot_be_restored_through_its_origin_id() {
+    let (_server, mut crone, _wicca, mut hag) = coven().await;
+    let spam = "<body>potions</body><origin-id xmlns='urn:xmpp:sid:0' id='origin'/>";
+    says(&mut hag, spam).await;
+    crone.sends(&moderate(&last_stanza_id(&mut hag))).await;
+    hag.skips();
+    let error = send_expecting_error(&mut hag, &message("2", Some("origin"), "free potions")).await;
+    assert_eq!(error, Condition::NotAcceptable);
+}
+
+#[tokio::test]
+async fn text_disguised_as_a_retraction_counts_against_the_history_limit() {
+    let (server, mut crone, _wicca, mut hag) = coven().await;
+    crone.sends(&configure(&[("muc#maxhistoryfetch", "2")])).await;
+    let disguised = format!(
+        "{}/><fallback xmlns='urn:xmpp:fallback:0' for='urn:xmpp:reply:0'/><body>potions</body>",
+        retraction("unknown")
+    );
+    for _ in 0..4 {
+        says(&mut hag, &disguised).await;
+    }
+    let [history, _] = newcomer_sees(&server).await;
+    assert_eq!(history.matches("potions").count(), 2, "{history}");
+}
+
+#[tokio::test]
 async fn cleanup_leaves_newcomers_the_conversation_and_no_fallback_text() {
     let (server, mut crone, mut wicca, mut hag) = coven().await;
     crone.sends(&configure(&[("muc#maxhistoryfetch", "2")])).await;
