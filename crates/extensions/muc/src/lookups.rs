@@ -212,11 +212,10 @@ async fn load_uncached_messages(
     };
     let Some(target) = target else { return Ok(Vec::new()) };
 
-    let may_retract = target.sender.bare_str() == sender.bare_str()
-        || is_service(sender, &state.jid)
-        || state
-            .privileges(sender)
-            .may(Permission::ModerateMessages, &state.config);
+    let may = |permission| state.privileges(sender).may(permission, &state.config);
+    let is_author = target.sender.bare_str() == sender.bare_str();
+    let may_retract =
+        (is_author && may(Permission::Speak)) || may(Permission::ModerateMessages) || is_service(sender, &state.jid);
     if !may_retract {
         // The handler needs the message only to reject the request, so skip the expensive search.
         return Ok(vec![target]);
