@@ -50,8 +50,14 @@ fn parse_id(text: &str) -> Option<Box<str>> {
 
 fn parse_name(agent: &Element, element: &str) -> Option<Box<str>> {
     let text = agent.find(element, ns::SASL2)?.own_text();
+    let text = text.replace(is_bidi_control, "");
     let text: String = text.trim().chars().take(NAME_MAX_CHARS).collect();
     (!text.is_empty()).then(|| text.into())
+}
+
+/// Returns whether a character can reorder the text after it (UAX #9), such as the rest of a row in the CLI's output.
+fn is_bidi_control(character: char) -> bool {
+    matches!(character, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
 #[cfg(test)]
@@ -86,6 +92,10 @@ mod tests {
             (
                 "<user-agent id='a'><software> Gajim </software><device>Laptop</device></user-agent>",
                 agent(Some("a"), Some("Gajim"), Some("Laptop")),
+            ),
+            (
+                "<user-agent><software>a&#x202e;b</software><device>&#x2067;</device></user-agent>",
+                agent(None, Some("ab"), None),
             ),
             (long_name.as_str(), agent(None, None, Some(&long[..NAME_MAX_CHARS]))),
         ] {
