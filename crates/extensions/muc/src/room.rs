@@ -180,6 +180,8 @@ impl Room {
     pub(crate) fn start(cx: &Context, shared: &Arc<Shared>, jid: &Jid, claim: Box<dyn RoomClaim>) -> RoomHandle {
         // Effectively bounded, because the relays limit the number of stanzas in flight.
         let (sender, events) = unbounded_channel();
+        // A room that is loaded while locked waits anew, since its creator may have requested the form by now.
+        let lock_time = Duration::from_secs(shared.settings.load().lock_secs.into()).max(UNLOCK_TIMEOUT);
         let room = Self {
             cx: cx.clone(),
             shared: Arc::clone(shared),
@@ -214,7 +216,7 @@ impl Room {
             next_tick: Instant::now() + TICK,
             empty_since: Instant::now(),
             grace_since: None,
-            unlock_at: Instant::now() + UNLOCK_TIMEOUT,
+            unlock_at: Instant::now() + lock_time,
             is_stopped: false,
             has_lost_claim: false,
         };

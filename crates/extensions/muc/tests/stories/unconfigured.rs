@@ -4,9 +4,15 @@ use std::time::Duration;
 
 use muc::Settings;
 use protocol::Condition;
-use testkit::test_rooms::{RoomHarness, join};
+use testkit::{
+    test_cluster::ClusterHarness,
+    test_rooms::{RoomHarness, join},
+};
 
-use crate::support::{CRONE, FIRST, HAG, ROOM, THIRD, join_error, present};
+use crate::{
+    cluster::support::join_on_node,
+    support::{CRONE, FIRST, HAG, ROOM, THIRD, join_error, present, received},
+};
 
 const OWNER: &str = "affiliation='owner' role='moderator'";
 
@@ -41,6 +47,27 @@ async fn room_opens_early_unless_its_creator_requests_the_form() {
         hag.sends(&join(THIRD)).await;
         hag.receives(&present(FIRST, HAG, OWNER, &[]));
     }
+}
+
+#[tokio::test]
+async fn failover_does_not_shorten_a_long_lock() {
+    let settings = Settings {
+        lock_secs: 3600,
+        ..Settings::default()
+    };
+    let cluster = ClusterHarness::open(2).await;
+    let _rooms = cluster.serve_rooms(settings).await;
+    let _laptop = join_on_node(&cluster, 1, "alice").await;
+    let mut phone = cluster.harness(2).online("alice@localhost/phone").await;
+    phone.sends(&join(&format!("{ROOM}/alice"))).await;
+    cluster.settle().await;
+    cluster.kill(1).await;
+    cluster.settle().await;
+
+    advance(400).await;
+    cluster.settle().await;
+    let response = received(&mut join_on_node(&cluster, 2, "bob").await);
+    assert!(response.contains("<item-not-found"), "{response}");
 }
 
 #[tokio::test]
