@@ -191,7 +191,7 @@ pub(crate) fn redact(url: &str) -> String {
     match url.split_once("://") {
         Some((scheme, rest)) => {
             // Cut off any password parameter first, because it may contain an `@`.
-            let rest = rest.split("password=").next().unwrap_or_default();
+            let rest = before_password(rest);
             // In a JDBC URL, the `user` parameter may contain one too.
             let rest = if scheme.starts_with("jdbc:") {
                 rest.split(['?', ';']).next().unwrap_or_default()
@@ -204,6 +204,17 @@ pub(crate) fn redact(url: &str) -> String {
         None if url.starts_with("jdbc:") => url.split(':').take(2).collect::<Vec<_>>().join(":"),
         None => url.to_owned(),
     }
+}
+
+/// Returns the text before the first `password=`. MySQL's host properties ignore case and spaces.
+fn before_password(text: &str) -> &str {
+    const KEY: &str = "password";
+    let lowercase = text.to_ascii_lowercase();
+    let start = lowercase
+        .match_indices(KEY)
+        .map(|(start, _)| start)
+        .find(|start| text[start + KEY.len()..].trim_start().starts_with('='));
+    &text[..start.unwrap_or(text.len())]
 }
 
 #[cfg(test)]
@@ -289,6 +300,7 @@ mod tests {
         for url in [
             "jdbc:mysql://of:secret@one,two/db",
             "jdbc:mysql:replication://(host=one,password=secret),two/db",
+            "jdbc:mysql://address=(host=one)(Password = secret),two/db",
             "jdbc:mysql://one,two/db?user=of@example.org&password=secret",
         ] {
             let redacted = redact(url);
