@@ -5,9 +5,11 @@
 //! - `records` defines the intermediate format for migrating a whole server.
 //! - `server` has the operations that import those records.
 //! - `accounts` has the operations that import and export individual accounts.
+//! - `privacy_rule` decides which privacy list rules become blocklist entries.
 
 pub mod accounts;
 pub mod openfire;
+mod privacy_rule;
 pub mod records;
 pub mod server;
 pub mod xep0227;

@@ -8,6 +8,7 @@ use protocol::{Element, Jid, Kind, PresenceType, Stanza, element::Node, ns, xep:
 use storage::{Lock, RosterItem, Subscription};
 
 use super::{AccountData, Omissions, SCRAM_NS, archive, keys, nodes, parse_leniently, pep};
+use crate::privacy_rule;
 
 /// Each account's JID and parse result.
 pub type ParsedAccounts = Vec<(String, Result<AccountData, Text>)>;
@@ -232,19 +233,18 @@ fn add_blocked_jid(address: Option<&str>, data: &mut AccountData) {
     }
 }
 
-/// Converts the default privacy list to blocklist entries. Only rules that block a JID unconditionally can be
-/// converted; any others are reported as skipped.
+/// Converts the default privacy list to blocklist entries. Only rules that block a JID can be converted; any others are
+/// reported as skipped.
 fn read_privacy_lists(query: &Element, data: &mut AccountData) {
     let default = query
         .find("default", PRIVACY_NS)
         .and_then(|default| default.get("name"));
     let mut has_other_rules = false;
     for list in query.elements().filter(|list| list.is("list", PRIVACY_NS)) {
+        let is_default = default.is_some() && list.get("name") == default;
         for rule in list.elements() {
-            // A rule applies to every stanza if it names either no stanza kinds or all four.
-            let is_for_all = matches!(rule.elements().count(), 0 | 4);
             match (rule.get("type"), rule.get("action")) {
-                (Some("jid"), Some("deny")) if is_for_all && default.is_some() && list.get("name") == default => {
+                (Some("jid"), _) if is_default && privacy_rule::is_block(rule) => {
                     add_blocked_jid(rule.get("value"), data);
                 }
                 // Ignore the customary fall-through rule that allows everything else.

@@ -49,6 +49,8 @@ const EJABBERD: &str = "<server-data xmlns='urn:xmpp:pie:0'><host jid='one.examp
     <vCard xmlns='vcard-temp'><FN>Tybalt</FN></vCard>\
     <query xmlns='jabber:iq:privacy'><default name='Blocked contacts'/><list name='Blocked contacts'>\
     <item order='0' action='deny' type='jid' value='spam.example'/>\
+    <item order='0' action='deny' type='jid' value='spark.example'><message/><presence-out/></item>\
+    <item order='0' action='deny' type='jid' value='muted.example'><message/></item>\
     <item order='0' action='deny' type='jid' value='foo@example.org:5222'/></list>\
     <list name='work'><item order='1' action='deny' type='group' value='Friends'/></list></query>\
     <query xmlns='jabber:iq:roster'><item jid='romeo@montague.example' subscription='from'/></query>\
@@ -196,7 +198,7 @@ async fn imports_ejabberd_export() {
         .await
         .map(|it| (it.blocked, it.next))
         .unwrap();
-    assert_eq!(blocked, ["spam.example"]);
+    assert_eq!(blocked, ["spam.example", "spark.example"]);
     let roster = roster(&fixture, "tybalt").await;
     assert_eq!(roster.len(), 2, "{roster:?}");
     let offline = fixture

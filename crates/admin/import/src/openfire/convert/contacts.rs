@@ -10,6 +10,7 @@ use crate::{
         Snapshot,
         tables::{Index, Row},
     },
+    privacy_rule,
     records::{Category, RecordPart},
 };
 
@@ -136,11 +137,7 @@ impl Converter<'_> {
     ) {
         for rule in list.elements() {
             let value = rule.get("value").unwrap_or_default();
-            // A rule that names no stanza kinds applies to all of them.
-            // COMPAT(Spark, 3.0): "Block contact" names only messages and outbound presence.
-            let names = |kind: &str| rule.elements().any(|child| child.name == kind);
-            let is_complete = rule.elements().next().is_none() || names("message") && names("presence-out");
-            let is_block = is_default && rule.get("action") == Some("deny") && is_complete;
+            let is_block = is_default && privacy_rule::is_block(rule);
             let location = || format!("{} {value}", location()).trim_end().to_owned();
             match rule.get("type") {
                 Some("jid") if is_block => match self.snapshot.jids.parse(value) {
