@@ -42,7 +42,11 @@ impl Variants {
     /// Responds with the variant that the request prefers, or with 304 if the client has cached it. `uncompressed` is
     /// the response for the original content.
     pub(crate) fn respond(&self, request: &HeaderMap, uncompressed: impl IntoResponse) -> Response {
-        let gzip = self.gzip.as_ref().filter(|_| prefers_gzip(request));
+        let gzip = if prefers_gzip(request) {
+            self.gzip.as_ref()
+        } else {
+            None
+        };
         // RFC 9110 §8.8.3.3: each content coding has its own strong entity tag.
         let etag = match gzip {
             Some(_) => format!("\"{}-gzip\"", self.digest),
@@ -52,8 +56,10 @@ impl Variants {
             list_items(request, IF_NONE_MATCH).any(|tag| tag == "*" || tag.trim_start_matches("W/") == etag);
 
         let headers = [(ETAG, etag), (VARY, "Accept-Encoding".to_owned())];
+        if is_cached {
+            return (StatusCode::NOT_MODIFIED, headers).into_response();
+        }
         match gzip {
-            _ if is_cached => (StatusCode::NOT_MODIFIED, headers).into_response(),
             Some(gzip) => (headers, [(CONTENT_ENCODING, "gzip")], gzip.clone()).into_response(),
             None => (headers, uncompressed).into_response(),
         }
