@@ -21,6 +21,18 @@ async fn resync(cluster: &ClusterHarness, node: u64) {
     cx.resync().run(&cx).await.expect("database call should succeed");
 }
 
+/// Starts two nodes, with Juliet on node 1 and her contact Romeo on node 2.
+async fn contacts_on_two_nodes() -> (ClusterHarness, Client, Client) {
+    let cluster = ClusterHarness::open(2).await;
+    let harness = cluster.harness(1);
+    harness.make_contacts("juliet@localhost", "romeo@localhost").await;
+    let mut juliet = harness.online("juliet@localhost/balcony").await;
+    let romeo = cluster.harness(2).online("romeo@localhost/orchard").await;
+    cluster.settle().await;
+    juliet.skips();
+    (cluster, juliet, romeo)
+}
+
 /// Runs the resync for a session that has moved from node 1 to node 2.
 async fn resync_after_move(cluster: &ClusterHarness) {
     cluster.settle().await;
@@ -177,15 +189,7 @@ async fn owed_unavailable_presence_survives_its_node() {
         "<iq type='set' id='i'><query xmlns='jabber:iq:privacy'><active name='invisible'/></query></iq>",
         "<presence type='unsubscribed' to='juliet@localhost'/>",
     ] {
-        let cluster = ClusterHarness::open(2).await;
-        cluster
-            .harness(1)
-            .make_contacts("juliet@localhost", "romeo@localhost")
-            .await;
-        let mut juliet = cluster.harness(1).online("juliet@localhost/balcony").await;
-        let mut romeo = cluster.harness(2).online("romeo@localhost/orchard").await;
-        cluster.settle().await;
-        juliet.skips();
+        let (cluster, mut juliet, mut romeo) = contacts_on_two_nodes().await;
 
         cluster.cut(2, 1);
         romeo.sends(stanza).await;
@@ -206,16 +210,8 @@ async fn owed_unavailable_presence_survives_its_node() {
 async fn session_lost_before_a_rejoin_becomes_unavailable_once() {
     let block = "<iq type='set' id='b'><block xmlns='urn:xmpp:blocking'><item jid='juliet@localhost'/></block></iq>";
     for (is_resync_first, is_blocked) in [(false, false), (true, false), (false, true), (true, true)] {
-        let cluster = ClusterHarness::open(2).await;
+        let (cluster, mut juliet, mut romeo) = contacts_on_two_nodes().await;
         let router = &cluster.harness(1).router;
-        cluster
-            .harness(1)
-            .make_contacts("juliet@localhost", "romeo@localhost")
-            .await;
-        let mut juliet = cluster.harness(1).online("juliet@localhost/balcony").await;
-        let mut romeo = cluster.harness(2).online("romeo@localhost/orchard").await;
-        cluster.settle().await;
-        juliet.skips();
 
         if is_blocked {
             cluster.cut(2, 1);
