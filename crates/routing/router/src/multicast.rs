@@ -36,6 +36,7 @@ fn is_for_server(router: &Router, stanza: &Stanza) -> bool {
 async fn send_one(router: &Arc<Router>, copy: Stanza, original: &RoutingState<'_>) {
     let mut flow = RoutingState::new(copy, original.sender_session);
     flow.seq = original.seq;
+    flow.hook_timer = original.hook_timer;
     flow.identity = original
         .identity
         .map(|identity| identity.for_copy(&flow.stanza, router.storage().log().next_id()));

@@ -76,7 +76,14 @@ pub fn apply_policy<'a>(router: &'a Arc<Router>, flow: &'a mut RoutingState<'_>)
         client.continue_in_background();
     }
     Verdict::wait(async move {
+        if let Some(timer) = flow.hook_timer {
+            timer.start();
+        }
         let verdict = consult_hooks(router, policy, flow).await;
+        if let Some(timer) = flow.hook_timer {
+            timer.stop();
+        }
+
         let outcome = enforce(verdict, &mut flow.stanza);
         // If the client resumed its stream in the meantime, it will retransmit the stanza.
         if let (Some(client), Some(number)) = (flow.sender_session, flow.seq)

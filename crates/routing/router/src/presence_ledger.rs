@@ -142,7 +142,7 @@ impl PresenceLedger {
             cx.send(presence).await;
         } else {
             // Apply the same rules and hooks as to the component's available presence.
-            cx.router.route_incoming(presence).await;
+            cx.router.route_incoming(presence, None).await;
         }
     }
 }

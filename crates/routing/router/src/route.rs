@@ -12,6 +12,7 @@ use crate::{
     peers::frame::MAX_HOPS,
     pending_acks::StanzaNumber,
     resync::presence::{audience, gaps_for_undelivered, recheck_locally},
+    sender_queues::HookTimer,
 };
 
 impl Router {
@@ -99,9 +100,10 @@ impl Router {
 
     /// Like [`Self::route`], but for a stanza from a remote server or a component, which must first pass rules and
     /// hooks.
-    pub(crate) async fn route_incoming(self: &Arc<Self>, stanza: Stanza) {
+    pub(crate) async fn route_incoming(self: &Arc<Self>, stanza: Stanza, hook_timer: Option<&HookTimer>) {
         self.tracer.trace_returned_error(&stanza);
         let mut flow = RoutingState::new(stanza, None);
+        flow.hook_timer = hook_timer;
         self.tracer.begin_trace(&mut flow);
         let outcome = catch_panic(self.route_from_server(&mut flow)).await;
         self.finish(flow, outcome).await;

@@ -10,7 +10,7 @@ use protocol::{Element, IqType, Jid, Kind, Stanza};
 
 use crate::{
     Account, AckGuard, Context, DeliveryObserver, IqTarget, MessageIdentity, Router, Session, Turn,
-    pending_acks::StanzaNumber,
+    pending_acks::StanzaNumber, sender_queues::HookTimer,
 };
 
 /// A stanza being routed, together with its routing state.
@@ -27,6 +27,8 @@ pub struct RoutingState<'a> {
     pub publisher: Option<Jid>,
     /// See [`RoutingState::screened_recipients`].
     pub(crate) screened_recipients: Vec<Jid>,
+    /// Set if later stanzas from a remote server or component are queued behind this one.
+    pub(crate) hook_timer: Option<&'a HookTimer>,
     /// The stanza's sequence number, if its stream uses acks (XEP-0198).
     pub(crate) seq: Option<StanzaNumber>,
     /// Identifies a local client's message across resends. `None` unless it has an ID and storable content, and its
@@ -85,6 +87,7 @@ impl<'a> RoutingState<'a> {
             initiator: None,
             publisher: None,
             screened_recipients: Vec::new(),
+            hook_timer: None,
             seq: None,
             identity: None,
             pending_commits: AtomicU32::new(0),

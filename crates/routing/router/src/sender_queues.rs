@@ -12,6 +12,7 @@ use std::{
 };
 
 use base::limits::{Bound, Limit, Unit};
+use parking_lot::Mutex;
 use protocol::{Condition, IqType, Jid, Kind, Stanza, StanzaError, StreamCondition, StreamError};
 use tokio::sync::{
     OwnedSemaphorePermit, Semaphore,
@@ -31,7 +32,7 @@ const MAX_BYTES: usize = 4 << 20;
 /// Minimum size charged per stanza, which also bounds the number of queued stanzas.
 const MIN_STANZA_BYTES: usize = 1 << 10;
 
-/// Processing time after which a stanza counts as slow. No hook has a shorter timeout.
+/// Time spent waiting for hooks after which a stanza counts as slow. No hook has a shorter timeout.
 const SLOW_THRESHOLD: Duration = Duration::from_millis(100);
 /// Number of stanzas in a sender's backlog that are exempt from load shedding.
 const MIN_BACKLOG: usize = 1;
@@ -65,12 +66,23 @@ enum Work {
 }
 
 /// The work that one sender has queued while its current item runs in a separate task.
+#[derive(Default)]
 struct SenderBacklog {
     waiting: VecDeque<QueuedWork>,
-    /// When routing of the current stanza started. `None` for `Work::Other`, which can be slow even without a hook.
-    routing_since: Option<Instant>,
+    hook_timer: Arc<HookTimer>,
     /// Whether the previous stanza was slow.
     was_slow: bool,
+}
+
+/// Measures how long a sender's current stanza waits for hooks. Other delays, such as a room's rate limit, must cause
+/// backpressure rather than load shedding.
+#[derive(Default)]
+pub(crate) struct HookTimer(Mutex<HookTime>);
+
+#[derive(Default)]
+struct HookTime {
+    finished: Duration,
+    running_since: Option<Instant>,
 }
 
 impl SenderQueues {
@@ -102,15 +114,7 @@ impl SenderQueues {
             return Ok(());
         }
         let sender = self.hasher.hash_one(stanza.from.as_ref().map_or("", Jid::bare_str));
-        let bytes = stanza.size();
-        if !may_be_throttled(&self.router, &stanza) {
-            return self.add(sender, bytes, Work::Route(Box::new(stanza))).await;
-        }
-
-        // Unlike `Work::Route`, this never blocks the queue's other senders, and is exempt from load shedding.
-        let router = self.router.clone();
-        let work = Box::pin(async move { router.route_incoming(stanza).await });
-        self.add(sender, bytes, Work::Other(work)).await
+        self.add(sender, stanza.size(), Work::Route(Box::new(stanza))).await
     }
 
     /// Like [`Self::push`], but for a stanza of size `bytes` that is handled by `work` instead of the router.
@@ -158,16 +162,16 @@ async fn run_queue(router: Arc<Router>, mut receiver: UnboundedReceiver<QueuedWo
     loop {
         tokio::select! {
             Some(Ok(sender)) = tasks.join_next() => match backlogs.get_mut(&sender).and_then(SenderBacklog::pop) {
-                Some(next) => _ = tasks.spawn(next.run(router.clone())),
+                Some((next, hook_timer)) => _ = tasks.spawn(next.run(router.clone(), Some(hook_timer))),
                 None => _ = backlogs.remove(&sender),
             },
             Some(next) = receiver.recv() => match backlogs.get_mut(&next.sender) {
                 Some(backlog) => backlog.waiting.push_back(next),
                 None if next.may_wait(&router) => {
-                    backlogs.insert(next.sender, SenderBacklog::new(&next));
-                    tasks.spawn(next.run(router.clone()));
+                    let backlog = backlogs.entry(next.sender).or_default();
+                    tasks.spawn(next.run(router.clone(), Some(backlog.hook_timer.clone())));
                 }
-                None => _ = next.run(router.clone()).await,
+                None => _ = next.run(router.clone(), None).await,
             },
             // The async block avoids creating the timer unless there are backlogs.
             () = async { sleep_until(last_check + SLOW_THRESHOLD).await }, if !backlogs.is_empty() => {
@@ -184,20 +188,20 @@ async fn run_queue(router: Arc<Router>, mut receiver: UnboundedReceiver<QueuedWo
 impl QueuedWork {
     fn may_wait(&self, router: &Router) -> bool {
         match &self.work {
-            Work::Route(stanza) => router.may_wait_for_hooks(stanza),
+            Work::Route(stanza) => may_be_throttled(router, stanza) || router.may_wait_for_hooks(stanza),
             Work::Other(_) => true,
         }
     }
 
     /// Runs the work and returns the sender's hash.
-    async fn run(self, router: Arc<Router>) -> u64 {
+    async fn run(self, router: Arc<Router>, hook_timer: Option<Arc<HookTimer>>) -> u64 {
         // Pause while this node is cut off from its cluster, because peers may be acting for its users.
         if !router.is_active() {
             router.wait_until_active().await;
         }
         let work = async {
             match self.work {
-                Work::Route(stanza) => router.route_incoming(*stanza).await,
+                Work::Route(stanza) => router.route_incoming(*stanza, hook_timer.as_deref()).await,
                 Work::Other(work) => work.await,
             }
             Ok(())
@@ -209,28 +213,16 @@ impl QueuedWork {
 }
 
 impl SenderBacklog {
-    fn new(first: &QueuedWork) -> Self {
-        Self {
-            waiting: VecDeque::new(),
-            routing_since: matches!(first.work, Work::Route(_)).then(Instant::now),
-            was_slow: false,
-        }
-    }
-
-    fn pop(&mut self) -> Option<QueuedWork> {
+    /// Returns the next item, and the timer to run it with.
+    fn pop(&mut self) -> Option<(QueuedWork, Arc<HookTimer>)> {
         let next = self.waiting.pop_front()?;
-        self.was_slow = self
-            .routing_since
-            .is_some_and(|since| since.elapsed() >= SLOW_THRESHOLD);
-        self.routing_since = matches!(next.work, Work::Route(_)).then(Instant::now);
-        Some(next)
+        self.was_slow = self.hook_timer.is_slow();
+        self.hook_timer = Arc::default();
+        Some((next, self.hook_timer.clone()))
     }
 
     fn is_slow(&self) -> bool {
-        self.was_slow
-            || self
-                .routing_since
-                .is_some_and(|since| since.elapsed() >= SLOW_THRESHOLD)
+        self.was_slow || self.hook_timer.is_slow()
     }
 
     /// Bounces the newest stanzas while the stream's queues are over half full. Otherwise a single sender stuck on a
@@ -248,5 +240,24 @@ impl SenderBacklog {
             HOOK_BACKLOG_LIMIT.count_rejection();
             router.return_to_sender(&stanza, &error).await;
         }
+    }
+}
+
+impl HookTimer {
+    pub(crate) fn start(&self) {
+        self.0.lock().running_since = Some(Instant::now());
+    }
+
+    pub(crate) fn stop(&self) {
+        let mut time = self.0.lock();
+        if let Some(since) = time.running_since.take() {
+            time.finished += since.elapsed();
+        }
+    }
+
+    fn is_slow(&self) -> bool {
+        let time = self.0.lock();
+        let running = time.running_since.map(|since| since.elapsed()).unwrap_or_default();
+        time.finished + running >= SLOW_THRESHOLD
     }
 }

@@ -139,6 +139,30 @@ async fn hanging_hook_delays_only_later_messages_from_same_sender() -> Result<()
 }
 
 #[tokio::test]
+async fn room_messages_behind_hanging_hook_do_not_stall_component() -> Result<()> {
+    let secrets = "gateway.localhost=swordfish";
+    let fixture = Fixture::start_with("HEARTH_PROPERTIES__COMPONENTS__SECRETS", secrets)?;
+    let receiver = Receiver::start(|_| {
+        loop {
+            std::thread::park();
+        }
+    })?;
+    let hook = json!({ "url": receiver.url, "actions": ["message"], "words": ["ask"], "on_failure": "refuse", "timeout_ms": 10_000 });
+    let owner = fixture.owner();
+    create_room(&owner);
+    owner.put("/hooks/slow", &hook).is(200);
+    let mut alice = fixture.online("alice@localhost").await;
+    let mut gateway = fixture.component("gateway.localhost", "swordfish");
+    let from = |name: &str, message: String| message.replace(" to=", &format!(" from='{name}@gateway.localhost' to="));
+
+    // More messages than the stream can buffer.
+    let flood = from("slow", chat(ROOM, "ask")).repeat(5000);
+    gateway(&(flood + &from("other", chat("alice@localhost", "free"))));
+    assert_eq!(next_body(&mut alice).await, "free");
+    Ok(())
+}
+
+#[tokio::test]
 async fn failing_hook_applies_on_failure_policy() -> Result<()> {
     let fixture = Fixture::start()?;
     let receiver = Receiver::start(|request| match request["content"]["body"].as_str()? {
