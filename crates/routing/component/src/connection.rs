@@ -96,7 +96,7 @@ struct ComponentStream<'a> {
     component: Arc<Component>,
     stream: OpenStream,
     /// Routes the component's stanzas, keeping those from each sender JID in order.
-    queues: SenderQueues,
+    queues: Arc<SenderQueues>,
     /// The privileges last advertised to the component, and the number of hosts they covered.
     announced_privileges: Option<(Privileges, usize)>,
 }
@@ -142,9 +142,7 @@ pub(crate) async fn serve(
         server,
         component: component.clone(),
         stream: OpenStream::new(connection, TIMEOUTS, RATE),
-        queues: SenderQueues::new(&server.router, |task| {
-            server.tasks.spawn(task);
-        }),
+        queues: server.queues_for(&component.domain),
         announced_privileges: None,
     };
     stream.announce_privileges();
@@ -198,6 +196,16 @@ fn track_presence(router: &Arc<Router>, stanza: &Stanza) {
 }
 
 impl Server {
+    fn queues_for(&self, domain: &str) -> Arc<SenderQueues> {
+        let start = || Arc::new(SenderQueues::new(&self.router, |task| _ = self.tasks.spawn(task)));
+        let mut queues = self.queues.lock();
+        // Shutdown waits for the queues' tasks, which exit only when the last reference is dropped.
+        if self.stopping.is_cancelled() {
+            return start();
+        }
+        queues.entry(domain.to_owned()).or_insert_with(start).clone()
+    }
+
     /// Removes a disconnected component, unless a newer connection has already replaced it.
     fn remove_connection(&self, component: &Arc<Component>) {
         let mut connected = self.connections.lock();

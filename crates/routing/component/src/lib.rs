@@ -26,7 +26,7 @@ use auth::Authenticator;
 use cluster::{Claims, ClusteredCache, tables};
 use parking_lot::Mutex;
 use protocol::{ns, stream::Limits, xep::Xep};
-use router::{Registration, Router};
+use router::{Registration, Router, SenderQueues};
 use stream::SocketConnection;
 use tokio::time::timeout;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
@@ -60,6 +60,9 @@ pub struct Server {
     domain_claims: Claims<String>,
     /// Components that are connected to this node, by domain.
     connections: Mutex<HashMap<String, Arc<Component>>>,
+    /// Each component's incoming stanzas, by domain. The queues outlive a connection, so that the next one cannot overtake
+    /// its throttled backlog.
+    queues: Mutex<HashMap<String, Arc<SenderQueues>>>,
     outages: Outages,
     /// Component domains registered with the router.
     registrations: Mutex<HashMap<String, Registration>>,
@@ -87,6 +90,7 @@ impl Server {
             settings,
             domain_claims: cache.claims(tables::COMPONENTS),
             connections: Mutex::default(),
+            queues: Mutex::default(),
             outages: Outages::default(),
             registrations: Mutex::default(),
             tasks: TaskTracker::new(),
@@ -119,6 +123,7 @@ impl Server {
             }
         }
         drop(registered);
+        self.queues.lock().retain(|domain, _| is_configured(domain));
 
         let connected = self.connections.lock();
         for component in connected.values().filter(|component| !is_configured(&component.domain)) {
@@ -149,6 +154,7 @@ impl Server {
     /// Closes all streams and waits up to `limit` for them to finish.
     pub async fn stop(&self, limit: Duration) {
         self.stopping.cancel();
+        self.queues.lock().clear();
         self.tasks.close();
         if timeout(limit, self.tasks.wait()).await.is_err() {
             let streams = self.tasks.len();
