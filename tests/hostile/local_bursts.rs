@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use protocol::ns;
+use protocol::{Element, ns};
 use testkit::{
     client::{Client, Connect, authenticate},
     sm_client::{SmClient, body},
@@ -121,6 +121,34 @@ async fn burst_outlives_script_that_exits_after_writing() {
         expect_burst(&mut alice, 0..520).await;
         alice.receive(|stanza| stanza.get("type") == Some("unavailable")).await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn reconnecting_flushes_only_one_minute_of_backlog() {
+    let (server, mut alice) = start(&[(USER_RATE, "2")]).await;
+    let mut bot = enter(log_in(&server, "bot", "script").await).await;
+    send_burst(&mut bot, 0..1000).await;
+    bot.receive_all().await;
+    log_in(&server, "bot", "script").await;
+
+    expect_burst(&mut alice, 0..130).await;
+    alice.receive(|stanza| stanza.get("type") == Some("unavailable")).await;
+    assert!(alice.unread().len() < 500, "{} more messages", alice.unread().len());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn locked_account_does_not_wait_for_shared_limit() {
+    let (server, mut alice) = start(&[(USER_RATE, "1000"), ("MUC__ROOM_RATE_PER_SECOND", "10")]).await;
+    let mut bot = enter(log_in(&server, "bot", "bridge").await).await;
+    send_burst(&mut bot, 0..2000).await;
+    expect_burst(&mut alice, 0..160).await;
+
+    block_in_place(|| server.home().hearth(&["account", "lock", "bot@localhost"], "")).unwrap();
+    let is_departure = |stanza: &Element| stanza.get("type") == Some("unavailable");
+    if !alice.receive_all().await.iter().any(is_departure) {
+        alice.receive(is_departure).await;
+    }
+    assert!(alice.unread().len() < 50, "{} more messages", alice.unread().len());
 }
 
 #[tokio::test(flavor = "multi_thread")]

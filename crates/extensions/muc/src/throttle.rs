@@ -6,10 +6,14 @@
 //! The wait happens in the task that routes the sender's stanzas, so it keeps them in order, withholds their acks, and
 //! delays nobody else. That task's queue is bounded, and reading from the sender's connection pauses when it is full.
 //!
+//! A closed session must end promptly, so it cannot wait. Its backlog overdraws the account's own limits by up to a
+//! minute, which the next session pays off, and the rest is rejected. Reconnecting therefore never raises the rate.
+//!
 //! Remote servers multiplex many senders onto one stream, so the room still rejects their excess.
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
+use base::limits::MAX_THROTTLE_DELAY;
 use parking_lot::Mutex;
 use protocol::{
     Jid, Kind, MessageType, PresenceType, Stanza, StanzaError, ns,
@@ -89,15 +93,16 @@ pub(crate) async fn wait_for_turn(
     if is_from_api && own_costs.delay() > MAX_API_DELAY {
         return Err(rate_limit_error());
     }
-    // A closed session must end promptly, so its backlog is flushed. The account's next session pays off the debt.
-    waiter.sleep(own_costs.reserve(), Waiter::is_closed).await;
+    // A bucket does not record more debt than this.
+    waiter.take_turn(&own_costs, MAX_THROTTLE_DELAY).await?;
     if let Some(invitees) = invitees(stanza, room) {
         let costs = limiters.local_invitation_costs(&traffic, &invitees);
         waiter.acquire(&costs, sender).await?;
     }
 
     let shared_costs = limiters.throttled_shared_costs(&traffic, standing == Standing::Voiceless);
-    waiter.sleep(shared_costs.reserve(), Waiter::is_draining).await;
+    // Overdrawing these would delay other senders.
+    waiter.take_turn(&shared_costs, Duration::ZERO).await?;
     Ok(!waiter.is_superseded())
 }
 
@@ -136,13 +141,30 @@ struct Waiter<'a, 'f> {
 }
 
 impl Waiter<'_, '_> {
-    async fn sleep(&mut self, delay: Duration, is_cut_short: fn(&Self) -> bool) {
+    /// Reserves tokens and waits for them. Fails if a closed session would have to skip more than `max_overdraft`.
+    async fn take_turn(&mut self, costs: &Costs<'_>, max_overdraft: Duration) -> Result<(), StanzaError> {
+        if costs.delay() <= max_overdraft || self.is_draining() {
+            self.sleep(costs.reserve()).await;
+            return Ok(());
+        }
+
+        self.notify_session();
+        if !self.is_session_closed() {
+            self.sleep(costs.reserve()).await;
+        }
+        if self.is_session_closed() && !self.is_draining() && !self.is_superseded() {
+            return Err(rate_limit_error());
+        }
+        Ok(())
+    }
+
+    async fn sleep(&mut self, delay: Duration) {
         if delay.is_zero() {
             return;
         }
         self.notify_session();
         let deadline = Instant::now() + delay;
-        while Instant::now() < deadline && !is_cut_short(self) && !self.is_superseded() {
+        while Instant::now() < deadline && !self.is_closed() && !self.is_superseded() {
             // Boxed, so that the timer does not enlarge the future of every stanza.
             Box::pin(sleep_until(deadline.min(Instant::now() + CHECK_INTERVAL))).await;
         }
@@ -151,7 +173,7 @@ impl Waiter<'_, '_> {
     /// Waits for tokens that must never be overdrawn, and takes them.
     async fn acquire(&mut self, costs: &Costs<'_>, sender: &Jid) -> Result<(), StanzaError> {
         while !costs.delay().is_zero() && !self.is_closed() && !self.is_superseded() {
-            self.sleep(costs.delay(), Self::is_closed).await;
+            self.sleep(costs.delay()).await;
         }
         match self.is_superseded() {
             true => Ok(()),
@@ -176,7 +198,11 @@ impl Waiter<'_, '_> {
     }
 
     fn is_closed(&self) -> bool {
-        self.is_draining() || self.session.as_ref().is_some_and(|session| session.inbox.is_closed())
+        self.is_draining() || self.is_session_closed()
+    }
+
+    fn is_session_closed(&self) -> bool {
+        self.session.as_ref().is_some_and(|session| session.inbox.is_closed())
     }
 
     fn is_superseded(&self) -> bool {

@@ -71,7 +71,7 @@ async fn excess_stanzas_from_local_user_arrive_in_order() {
 }
 
 #[tokio::test]
-async fn local_users_who_exceed_shared_limit_take_turns() {
+async fn local_users_who_exceed_shared_limit_lose_no_messages() {
     let (server, mut crone, mut wicca, mut hag) = coven().await;
     let settings = Settings {
         room_rate: 10,
