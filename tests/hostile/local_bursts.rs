@@ -167,19 +167,21 @@ async fn locking_account_discards_its_backlog() {
     }
 }
 
+/// With these properties, 1,050 messages of 2 KB exceed the read-ahead buffer by more reflections than the outbox and the
+/// inbox can hold.
+const SMALL_QUEUES: [(&str, &str); 6] = [
+    (USER_RATE, "30"),
+    ("MUC__USER_BYTES_PER_SECOND", "10000000"),
+    ("MUC__ROOM_BYTES_PER_SECOND", "10000000"),
+    ("C2S__BYTES_PER_SECOND", "0"),
+    ("SM__MAX_UNACKED", "20"),
+    ("SESSIONS__INBOX_STANZAS", "400"),
+];
+
 #[tokio::test(flavor = "multi_thread")]
 async fn sender_whose_acks_are_stuck_behind_its_burst_stays_in_room() {
     const MESSAGES: u32 = 1050;
-    // The burst exceeds the read-ahead buffer by more reflections than the outbox and the inbox can hold.
-    let (server, mut alice) = start(&[
-        (USER_RATE, "30"),
-        ("MUC__USER_BYTES_PER_SECOND", "10000000"),
-        ("MUC__ROOM_BYTES_PER_SECOND", "10000000"),
-        ("C2S__BYTES_PER_SECOND", "0"),
-        ("SM__MAX_UNACKED", "20"),
-        ("SESSIONS__INBOX_STANZAS", "400"),
-    ])
-    .await;
+    let (server, mut alice) = start(&SMALL_QUEUES).await;
     let mut bot = SmClient::enable(enter(log_in(&server, "bot", "bridge").await).await).await;
     let send_and_ack = async {
         for number in 0..MESSAGES {
@@ -193,6 +195,47 @@ async fn sender_whose_acks_are_stuck_behind_its_burst_stays_in_room() {
         bot.settle().await;
     };
     tokio::join!(send_and_ack, expect_burst(&mut alice, 0..MESSAGES));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn client_that_missed_discarded_reflections_learns_what_to_resend() {
+    let (server, mut alice) = start(&SMALL_QUEUES).await;
+    let mut bot = SmClient::enable(enter(log_in(&server, "bot", "bridge").await).await).await;
+    for number in 0..1050 {
+        bot.send(&message(number, 2000)).await;
+    }
+    bot.bodies(300).await;
+
+    let mut lost = bot.drop_connection();
+    lost.received = 0;
+    let account = lost.jid.to_bare();
+    let login = Connect::DirectTls(server.addresses().c2s_tls).log_in(&account, PASSWORD);
+    let failed = lost.request_resume_on(&mut login.await.unwrap().wire).await;
+    assert!(failed.is("failed", ns::STREAM_MANAGEMENT), "{}", failed.to_xml());
+    let handled: u32 = failed.get("h").unwrap().parse().unwrap();
+    assert!(handled >= 300, "{handled}");
+    expect_burst(&mut alice, 0..handled).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn resending_backlog_in_new_session_repeats_no_messages() {
+    const MESSAGES: u32 = 400;
+    const ACKS_ONLY: &str = "<enable xmlns='urn:xmpp:sm:3'/>";
+    let (server, mut alice) = start(&[(USER_RATE, "20")]).await;
+    let connect =
+        async |resource| SmClient::enable_with(enter(log_in(&server, "bot", resource).await).await, ACKS_ONLY).await;
+    let mut bot = connect("first").await;
+    for number in 0..MESSAGES {
+        bot.send(&message(number, 0)).await;
+    }
+    bot.receive_all().await;
+    drop(bot);
+
+    let mut bot = connect("second").await;
+    for number in 150..=MESSAGES {
+        bot.send(&message(number, 0)).await;
+    }
+    expect_burst(&mut alice, 0..MESSAGES + 1).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -46,6 +46,13 @@ impl BoundStream {
             .is_some_and(StreamManagement::is_resumable)
     }
 
+    /// Returns whether a client that has received `h` stanzas has missed one that can no longer be resent.
+    pub(crate) fn has_gap_after(&self, h: u32) -> bool {
+        self.stream_management
+            .as_ref()
+            .is_some_and(|stream_management| stream_management.outbox.has_missed_presumed(h))
+    }
+
     /// Copies the stream management mode and client state to the session's statistics.
     pub(crate) fn update_session_stats(&self) {
         let stats = &self.session.stats;

@@ -24,7 +24,7 @@ use tokio::time::Instant;
 use crate::{
     Server,
     bound_stream::{BoundStream, end_session},
-    resume::{ResumeError, ResumedStream, reconcile_counters, request_stream},
+    resume::{ResumeError, ResumedStream, close_after_gap, reconcile_counters, request_stream},
     stream_management::StreamManagement,
 };
 
@@ -231,11 +231,12 @@ async fn detach_stream(server: &Server, request: ResumeRequest<'_>) -> DetachRes
         return DetachResult::Unknown;
     };
     let account_id = AccountId::new(request.account_id);
+    let ended = || match server.resumptions.handled_count(request.id, &account) {
+        Some(h) => DetachResult::Rejected(encode(&Rejection::Ended { h })),
+        None => DetachResult::Unknown,
+    };
     let Some(resumption) = server.resumptions.find(request.id, &account, account_id) else {
-        return match server.resumptions.handled_count(request.id, &account) {
-            Some(h) => DetachResult::Rejected(encode(&Rejection::Ended { h })),
-            None => DetachResult::Unknown,
-        };
+        return ended();
     };
     if resumption.supersedes(Duration::from_millis(request.age_millis)) {
         return DetachResult::Rejected(encode(&Rejection::Superseded));
@@ -244,6 +245,11 @@ async fn detach_stream(server: &Server, request: ResumeRequest<'_>) -> DetachRes
     let Some(mut bound) = request_stream(&resumption, RELEASE_TIMEOUT).await else {
         return DetachResult::Unknown;
     };
+    if bound.has_gap_after(request.h) {
+        close_after_gap(&bound.session, COMMIT_TIMEOUT).await;
+        end_session(server, bound).await;
+        return ended();
+    }
     match reconcile_counters(server, &mut bound, request.h, COMMIT_TIMEOUT).await {
         Ok(received) => {
             server.resumptions.remove(&resumption);

@@ -19,7 +19,7 @@ use std::{
 
 use parking_lot::Mutex;
 use protocol::{Element, Jid, StreamCondition, StreamError};
-use router::{Account, ClientInfo, Delivery, HibernatedStream, InboxEvent, Session};
+use router::{Account, ClientInfo, Delivery, HibernatedStream, InboxEvent, Session, slow_reader_error};
 use storage::{AccountId, LogId};
 use stream::{
     HandledCountTooHigh, random_id,
@@ -379,6 +379,12 @@ async fn claim_stream(
     let mut bound = request_stream(&resumption, HANDOVER_TIMEOUT)
         .await
         .ok_or_else(unknown)?;
+    if bound.has_gap_after(h) {
+        close_after_gap(&bound.session, HANDOVER_TIMEOUT).await;
+        end_session_in_task(server, bound).await;
+        let handled = server.resumptions.handled_count(id, &account.jid);
+        return Err(ResumeError::Failed(not_found(handled)));
+    }
     match reconcile_counters(server, &mut bound, h, HANDOVER_TIMEOUT).await {
         Ok(h) => {
             bound.session.set_address(client.address);
@@ -392,6 +398,13 @@ async fn claim_stream(
             Err(error.into())
         }
     }
+}
+
+/// Closes a session that [cannot be resumed](BoundStream::has_gap_after), which flushes its throttled stanzas. Waits up
+/// to `timeout` for their commits, so that the count in `<failed/>` covers them.
+pub(crate) async fn close_after_gap(session: &Session, timeout: Duration) {
+    session.close(slow_reader_error());
+    let _ = tokio::time::timeout(timeout, session.pending_acks.all_settled()).await;
 }
 
 /// Ends a session in a separate task, so that teardown completes even if the caller is canceled.

@@ -109,7 +109,6 @@ fn record_error(stream: &ConnectedStream, transport: ClientTransport, reason: &D
 
 /// Closes the connection, then ends the session or waits for the client to resume the stream.
 async fn disconnect(mut stream: Box<ConnectedStream>, reason: Disconnect) {
-    let reason = stream.finish_backlog(reason).await;
     let account = &stream.bound.session.account;
     // Save the rate limiter state first, before the client has a chance to reconnect.
     if !account.is_anonymous {
@@ -120,6 +119,7 @@ async fn disconnect(mut stream: Box<ConnectedStream>, reason: Disconnect) {
             tokio::time::Instant::now().into_std(),
         );
     }
+    let reason = stream.finish_backlog(reason).await;
     stream.flush_once().await;
     let ConnectedStream {
         server,

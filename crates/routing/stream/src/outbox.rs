@@ -93,6 +93,12 @@ impl<T> Outbox<T> {
         self.incomplete_ack = None;
     }
 
+    /// Returns whether a peer that has handled `h` stanzas has missed one that was [presumed](Self::presume_acked) acked.
+    #[must_use]
+    pub fn has_missed_presumed(&self, h: u32) -> bool {
+        (1..=self.presumed).contains(&self.acked.wrapping_sub(h))
+    }
+
     /// Returns whether every sent stanza has been acked.
     #[must_use]
     pub fn is_empty(&self) -> bool {

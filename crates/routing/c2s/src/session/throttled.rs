@@ -56,7 +56,7 @@ impl ConnectedStream {
         }
     }
 
-    /// Handles the backlog of a client that has disconnected for `reason` and will not resend it. Returns the reason
+    /// Handles the backlog of a client that has disconnected for `reason` and cannot resume. Returns the reason
     /// with which the stream finally ends.
     pub(super) async fn finish_backlog(&mut self, reason: Disconnect) -> Disconnect {
         let may_resume = self.bound.is_resumable() && !self.postponed.contains_stream_end();
@@ -70,6 +70,10 @@ impl ConnectedStream {
         }
 
         self.server.router.on_disconnected(&self.bound.session);
+        if !self.postponed.contains_stream_end() {
+            // A client with acks may resend the backlog in a new session long before this one ends.
+            router::resend::on_disconnected(&self.server.router, &self.bound.session, false);
+        }
         loop {
             if let Err(error) = poll_fn(|cx| self.poll_capacity(cx)).await {
                 return Disconnect::Closed(Some(error));
