@@ -46,6 +46,13 @@ pub(crate) fn is_plaintext(headers: &HeaderMap) -> bool {
     scheme.eq_ignore_ascii_case("http") || scheme.eq_ignore_ascii_case("ws")
 }
 
+/// Rewrites any report of [plaintext](is_plaintext) as `X-Forwarded-Proto: http`, the one form that handlers check.
+pub(crate) fn normalize_scheme(headers: &mut HeaderMap) {
+    if is_plaintext(headers) {
+        headers.insert("x-forwarded-proto", HeaderValue::from_static("http"));
+    }
+}
+
 /// Returns the rightmost IP address in the header that is not a trusted proxy, since everything to its left is
 /// client-controlled.
 ///

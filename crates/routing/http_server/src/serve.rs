@@ -188,6 +188,7 @@ impl Server {
         let service = service_fn(move |mut request: Request<Incoming>| {
             let busy = slot.begin_request();
             let client = forwarded::client_ip(peer.ip(), request.headers(), &settings.load().proxies);
+            forwarded::normalize_scheme(request.headers_mut());
             request.extensions_mut().insert(ConnectInfo(peer));
             if let Some(client) = client {
                 request.extensions_mut().insert(ConnectInfo(client));

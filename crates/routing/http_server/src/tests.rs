@@ -45,7 +45,8 @@ async fn start_with_tls(limits: HttpLimits, tls: Option<Arc<rustls::ServerConfig
         readiness: Arc::clone(&readiness),
         metrics: Arc::new(String::new),
     }
-    .into_router();
+    .into_router()
+    .route("/scheme", get(forwarded_scheme));
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     let stop = CancellationToken::new();
@@ -62,6 +63,11 @@ async fn start_with_tls(limits: HttpLimits, tls: Option<Arc<rustls::ServerConfig
         stop,
         task,
     }
+}
+
+async fn forwarded_scheme(request: Request) -> Vec<u8> {
+    let scheme = request.headers().get("x-forwarded-proto");
+    scheme.map_or(b"none".to_vec(), |scheme| scheme.as_bytes().to_vec())
 }
 
 impl Server {
@@ -322,4 +328,20 @@ async fn handlers_see_client_ip_behind_trusted_proxy() {
     }));
     assert_eq!(fetch(forwarded).await, "192.0.2.1");
     assert_eq!(fetch("").await, "127.0.0.1");
+}
+
+#[tokio::test]
+async fn handlers_see_every_report_of_plaintext_in_one_form() {
+    let server = start().await;
+    for (header, expected) in [
+        ("X-Forwarded-Proto: https", "https"),
+        ("X-Forwarded-Proto: HTTP", "http"),
+        ("X-Forwarded-Proto: http, https", "http"),
+        ("Forwarded: for=192.0.2.1;proto=http", "http"),
+        ("Forwarded: for=192.0.2.1;proto=https", "none"),
+    ] {
+        let request = format!("GET /scheme HTTP/1.1\r\nHost: x\r\nConnection: close\r\n{header}\r\n\r\n");
+        let response = server.response_to(&request).await;
+        assert_eq!(response.split("\r\n\r\n").nth(1), Some(expected), "{header}");
+    }
 }

@@ -191,6 +191,7 @@ impl Server {
                 attempt.fail(LoginFailure::UntrustedProxy);
             }
             let response = client.map(|client| {
+                forwarded::normalize_scheme(request.headers_mut());
                 request.extensions_mut().insert(client);
                 request.extensions_mut().insert(Arc::clone(&socket));
                 request.extensions_mut().insert(ConnectInfo(peer));
