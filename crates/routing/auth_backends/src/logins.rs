@@ -11,7 +11,7 @@ use std::{
 };
 
 use async_trait::async_trait;
-use auth::{AccountChange, BackendRequirements, Decision, LoginCredential};
+use auth::{AccountChange, BackendRequirements, Decision, LoginCredential, UNKNOWN_ACCOUNT};
 use base::limits::{Bound, Limit, Rate, Unit};
 use i18n::{Text, text};
 use protocol::{
@@ -102,7 +102,8 @@ impl auth::AuthBackends for BackendRegistry {
                 }
                 // Outages are logged per backend, so individual logins only need debug level.
                 BackendError::Failed(_) => {
-                    tracing::debug!(target: "sources", account = %jid, %error, "login failed because the backend is unavailable");
+                    let account = login.map_or(UNKNOWN_ACCOUNT, |_| jid.as_str());
+                    tracing::debug!(target: "sources", %account, %error, "login failed because the backend is unavailable");
                 }
             }
             Decision::Unavailable
