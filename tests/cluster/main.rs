@@ -61,6 +61,7 @@ mod standbys;
 mod start;
 mod switch;
 mod temporary_rooms;
+mod throttling;
 mod tokens;
 mod triangle;
 mod user;

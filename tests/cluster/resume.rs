@@ -132,7 +132,7 @@ async fn receive_while_moving(fleet: &Fleet, mut romeo: SmClient) -> Result<SmCl
     Ok(romeo)
 }
 
-async fn log_in(address: SocketAddr) -> Result<Wire> {
+pub(crate) async fn log_in(address: SocketAddr) -> Result<Wire> {
     let account = format!("romeo@{DOMAIN}").parse::<Jid>()?;
     let login = Connect::DirectTls(address).log_in(&account, PASSWORD).await;
     Ok(login
