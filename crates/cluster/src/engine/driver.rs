@@ -252,7 +252,8 @@ impl Driver {
             }
             Input::TakeoverFailed => self.pending.is_taking_over = false,
             Input::ProbeFinished(server, response, started_at) => {
-                self.pending.probing.remove(&server);
+                self.pending.probes.entry(server).and_modify(|count| *count -= 1);
+                self.pending.probes.retain(|_, count| *count > 0);
                 if let Some(response) = response {
                     self.lease.on_probe_result(server, response, started_at, now);
                 }

@@ -23,6 +23,9 @@ use crate::{Group, NodeId, clock, message_kind};
 /// Timeout for allocating a node ID before a takeover. Allocation and takeover together must finish within
 /// `TAKEOVER_TIMEOUT`, after which the lease state machine ignores the result.
 const NODE_ID_TIMEOUT: Duration = Duration::from_millis(900);
+/// Maximum number of concurrent probes of one server. A probe that races with the server's exit can hang until the
+/// handshake times out. During a database outage, the lease would expire if the next probe had to wait for that.
+const MAX_PROBES_PER_SERVER: usize = 2;
 
 impl Driver {
     pub(super) fn run_effects(&mut self) {
@@ -254,9 +257,12 @@ impl Driver {
         let Some(incarnation) = &self.incarnation else {
             return;
         };
-        if !self.pending.probing.insert(server) {
+        let in_progress = self.pending.probes.entry(server).or_default();
+        if *in_progress == MAX_PROBES_PER_SERVER {
             return;
         }
+        *in_progress += 1;
+
         let links = Arc::clone(&incarnation.links);
         let inbox = self.inbox.clone();
         let started_at = clock::now();

@@ -1,7 +1,7 @@
 //! Messages to the driver, the task that makes this node's membership decisions, and its record of operations in
 //! progress.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use storage::{ClusterRow, RegisteredNode};
 use tokio::sync::oneshot;
@@ -68,7 +68,8 @@ pub(super) struct PendingOperations {
     pub(super) is_allocating_node_id: bool,
     pub(super) is_loading_keys: bool,
     pub(super) is_leaving: bool,
-    pub(super) probing: BTreeSet<ServerId>,
+    /// Number of probes in progress for each server.
+    pub(super) probes: BTreeMap<ServerId, usize>,
     /// Number of consecutive failures to start an incarnation.
     pub(super) failures: u32,
     /// Earliest time for the next attempt to start an incarnation.
