@@ -26,6 +26,7 @@ on_every_database!(
     wildcards_in_prefix_match_literally,
     search_matches_any_part_of_jid,
     search_matches_vcard_name_and_email,
+    search_matches_roster_name_in_any_case,
     filters_match_same_accounts_in_every_sort_order,
     recreated_account_inherits_nothing,
     logins_and_logouts_are_recorded,
@@ -399,6 +400,39 @@ async fn search_matches_vcard_name_and_email(fx: Fixture) {
     assert!(vcards.with_avatars(&many).await.unwrap().is_empty());
     vcards.set(id, b"<BINVAL>AA==</BINVAL>", 100).await.unwrap();
     assert_eq!(vcards.with_avatars(&many).await.unwrap(), [(id, 21)].into());
+}
+
+async fn search_matches_roster_name_in_any_case(fx: Fixture) {
+    let punctuation: String = ('!'..='~').filter(char::is_ascii_punctuation).collect();
+    let names = [
+        "Romeo MONTAGUE",
+        "Émile Großmann",
+        "Жанна",
+        "ΟΔΥΣΣΕΥΣ",
+        "İbrahim",
+        "王伟",
+        &punctuation,
+    ];
+    fx.account("0").await;
+    for (number, name) in (1..).zip(names) {
+        let id = fx.account(&number.to_string()).await;
+        let unlinked = BackendLink::default();
+        let link = BackendLink {
+            display_name: name.to_owned(),
+            ..BackendLink::default()
+        };
+        let accounts = fx.storage.accounts();
+        let is_renamed = accounts.compare_and_swap_link(id, &unlinked, &link, None).await;
+        assert!(is_renamed.unwrap());
+
+        let found = search(&fx, fx.host, &name.to_lowercase(), false).await;
+        assert_eq!(localparts(&found), [number.to_string()], "{name}");
+    }
+
+    assert_eq!(localparts(&search(&fx, fx.host, "meo mon", false).await), ["1"]);
+    for text in ["r.meo", "r?meo", "r*o", "[r]omeo", "r%o", &"ж".repeat(20_000)] {
+        assert!(search(&fx, fx.host, text, false).await.is_empty(), "{text}");
+    }
 }
 
 async fn search(fx: &Fixture, host: HostId, text: &str, is_prefix_search: bool) -> Vec<Account> {

@@ -181,13 +181,44 @@ fn contains(kind: DatabaseKind, text: &str) -> Fragment {
         false => "localpart".to_owned(),
     };
     let names = concat(&["first_name_folded", "' '", "last_name_folded", "' '", "email_folded"]);
-    let predicate = format!(
-        "({find}({jid_expr}, ?) > 0 OR {find}(display_name, ?) > 0 OR \
-         EXISTS (SELECT 1 FROM vcard_names WHERE account_id = accounts.id \
+    let in_vcard = format!(
+        " OR EXISTS (SELECT 1 FROM vcard_names WHERE account_id = accounts.id \
          AND ({find}({names}, ?) > 0 OR {find}(full_name_folded, ?) > 0)))"
     );
     let full_name = Parameter::Text(remove_optional_spaces(text));
-    Fragment::new(predicate, [text.into(), text.into(), text.into(), full_name])
+    Fragment::new(format!("({find}({jid_expr}, ?) > 0 OR "), [text.into()])
+        .append(roster_name_contains(kind, text))
+        .append(Fragment::new(in_vcard, [text.into(), full_name]))
+}
+
+/// Builds a case-insensitive substring match on the roster name.
+///
+/// This column has no lowercase copy, and `lower()` converts only ASCII in SQLite and in PostgreSQL's C locale, so the
+/// pattern lists both cases of each letter.
+fn roster_name_contains(kind: DatabaseKind, text: &str) -> Fragment {
+    /// Databases reject very long patterns.
+    const MAX_CHARS: usize = 256;
+
+    let is_glob = kind == DatabaseKind::Sqlite;
+    // İ is the only letter whose lowercase form has two characters.
+    let text = text.replace("i\u{307}", "İ");
+    let atoms = text.chars().take(MAX_CHARS).map(|c| match c {
+        '*' | '?' | '[' if is_glob => format!("[{c}]"),
+        _ if c.is_ascii_punctuation() && !is_glob => format!("\\{c}"),
+        _ if c.is_lowercase() && c.to_uppercase().len() == 1 => format!("[{c}{}]", c.to_uppercase()),
+        _ => c.to_string(),
+    });
+    let pattern: String = atoms.collect();
+
+    let (predicate, pattern) = match kind {
+        DatabaseKind::Sqlite => ("display_name GLOB ?", format!("*{pattern}*")),
+        DatabaseKind::Postgres => ("display_name ~ ?", pattern),
+        DatabaseKind::Mysql => (
+            "CONVERT(display_name USING utf8mb4) REGEXP CONVERT(? USING utf8mb4)",
+            pattern,
+        ),
+    };
+    Fragment::new(predicate, [Parameter::Text(pattern)])
 }
 
 /// Selects the IDs of accounts with a name that starts with the first word of `text`. The vCard matches span all hosts.
