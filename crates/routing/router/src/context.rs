@@ -299,6 +299,12 @@ impl Context {
         self.router.session_table.is_bound(full_jid)
     }
 
+    /// Returns whether a session with this full JID was lost with its node, and this node has yet to announce that.
+    #[must_use]
+    pub fn is_loss_pending(&self, full_jid: &Jid) -> bool {
+        self.router.cluster_state().remote_sessions.is_loss_pending(full_jid)
+    }
+
     /// Makes a session available, delivering its stored messages ahead of new ones.
     pub async fn make_available(&self, session: &Arc<Session>, presence: Arc<Stanza>, priority: i8) {
         self.router.make_available(session, presence, priority).await;

@@ -205,7 +205,14 @@ pub(crate) fn unavailable(session: &Jid) -> Stanza {
 
 /// Delivers a stanza without storing it. The stanza is dropped if the session has ended.
 pub(crate) fn send_to_session(session: &Session, stanza: Stanza) {
-    if session.inbox.push(Delivery::new(stanza)).is_err() {
+    try_send_to_session(session, stanza);
+}
+
+/// Like [`send_to_session`], and returns whether the stanza was queued.
+pub(crate) fn try_send_to_session(session: &Session, stanza: Stanza) -> bool {
+    let is_queued = session.inbox.push(Delivery::new(stanza)).is_ok();
+    if !is_queued {
         base::metrics::STANZAS_FOR_ENDED_SESSIONS.increment();
     }
+    is_queued
 }

@@ -38,11 +38,7 @@ pub(super) async fn fill(cx: &Context, session: &Session, gap: &Gap) {
 
     match gap {
         Gap::Resources(_) => reset(cx, session, &jid).await,
-        Gap::Departure(_) => match is_shown(cx, &jid, &session.jid).await {
-            Some(true) => {}
-            Some(false) => reset(cx, session, &jid).await,
-            None => cx.resync().gaps.add(&session.jid, session.account.id, [gap.clone()]),
-        },
+        Gap::Departure(_) => fill_departure(cx, session, &jid, gap).await,
         Gap::Presence(_) => fetch(cx, session, &jid).await,
         Gap::Probe(_) => super::handle_node_probe(cx, account, probe(&jid)).await,
         Gap::Hide(_) => hide_session(cx, session, &jid).await,
@@ -72,6 +68,21 @@ async fn exchange_all(cx: &Context, session: &Session) {
         if !session.is_invisible() {
             broadcast(cx, session, &presence).await;
         }
+    }
+}
+
+/// Sends unavailable presence from `resource`, unless it is still visible or the announcement of its loss does so.
+async fn fill_departure(cx: &Context, session: &Session, resource: &Jid, gap: &Gap) {
+    let gaps = &cx.resync().gaps;
+    match is_shown(cx, resource, &session.jid).await {
+        Some(true) => {}
+        // The announcement cancels the gap before the loss stops being pending, so check in this order.
+        Some(false) if !cx.is_loss_pending(resource) => {
+            if !gaps.is_cancelled(session, gap) {
+                reset(cx, session, resource).await;
+            }
+        }
+        Some(false) | None => gaps.add(&session.jid, session.account.id, [gap.clone()]),
     }
 }
 

@@ -14,7 +14,7 @@ use storage::AccountId;
 
 use crate::contact::{
     State,
-    audience::{available_sessions, copy_addressed_to, is_visible, may_see, send_to_session, unavailable},
+    audience::{available_sessions, copy_addressed_to, is_visible, may_see, try_send_to_session, unavailable},
 };
 
 /// Maximum number of sessions on other nodes whose directed presence is tracked. Each session's own node already limits
@@ -142,7 +142,9 @@ fn notify(cx: &Context, lost: &SessionEntry, viewers: &[Arc<Session>]) {
             continue;
         }
         cx.resync().presence.on_unavailable(&lost.jid, viewer.account.id);
-        send_to_session(viewer, copy_addressed_to(&unavailable(&lost.jid), &viewer.account.jid));
+        if try_send_to_session(viewer, copy_addressed_to(&unavailable(&lost.jid), &viewer.account.jid)) {
+            cx.resync().gaps.cancel(viewer, &Gap::Departure(lost.jid.to_string()));
+        }
     }
 }
 

@@ -47,7 +47,7 @@ pub(crate) struct RemoteSessions {
     shards: Vec<Shard>,
     hasher: RandomState,
     count: AtomicUsize,
-    /// The full JIDs that [`Self::take`] has removed, until their loss has been announced. Never locked with a shard.
+    /// The full JIDs that [`Self::take`] has removed, until their loss has been announced. Locked after a shard.
     pending_losses: Mutex<HashSet<Jid>>,
 }
 
@@ -265,6 +265,7 @@ impl RemoteSessions {
                         if shard.forget(entry.node, entry.generation) {
                             Arc::make_mut(entry).priority = None;
                         }
+                        self.pending_losses.lock().insert(entry.jid.clone());
                         taken.push(entry.clone());
                     }
                     !should_take
@@ -273,9 +274,6 @@ impl RemoteSessions {
             });
         }
         self.count.fetch_sub(taken.len(), Ordering::AcqRel);
-        self.pending_losses
-            .lock()
-            .extend(taken.iter().map(|entry| entry.jid.clone()));
         taken
     }
 

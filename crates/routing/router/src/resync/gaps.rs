@@ -121,6 +121,23 @@ impl Gaps {
         self.add(session, account, [gap]);
     }
 
+    /// Cancels a gap because the session has just been sent that state, even if the current pass has taken the gap.
+    pub fn cancel(&self, session: &Session, gap: &Gap) {
+        let key = (session.jid.to_string(), session.account.id);
+        for table in [&self.by_session, &self.in_progress] {
+            if let Some(gaps) = table.lock().get_mut(&key) {
+                gaps.remove(gap);
+            }
+        }
+    }
+
+    /// Returns whether a gap that the current pass has taken was since cancelled, or has moved away with its session.
+    #[must_use]
+    pub fn is_cancelled(&self, session: &Session, gap: &Gap) -> bool {
+        let key = (session.jid.to_string(), session.account.id);
+        self.in_progress.lock().get(&key).is_none_or(|gaps| !gaps.contains(gap))
+    }
+
     /// Sends the gaps of remote sessions to their nodes without waiting for the database. A stopping node calls this
     /// before it leaves the cluster, because its next pass would come too late.
     ///

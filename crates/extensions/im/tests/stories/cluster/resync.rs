@@ -240,6 +240,39 @@ async fn session_lost_before_a_rejoin_becomes_unavailable_once() {
     }
 }
 
+/// A node that joins rechecks presence in its next resync, by which time the session may have been lost.
+#[tokio::test]
+async fn session_lost_right_after_a_join_becomes_unavailable_once() {
+    let mut counts = Vec::new();
+    for is_resync_first in [false, true] {
+        let (cluster, balcony, _romeo) = contacts_on_two_nodes().await;
+        let router = &cluster.harness(1).router;
+        let desk = cluster.harness(1).online("juliet@localhost/desk").await;
+        cluster.expel(1).await;
+        cluster.join(1).await;
+        cluster.settle().await;
+        let mut devices = [balcony, desk];
+        devices.iter_mut().for_each(Client::skips);
+
+        cluster.cut(2, 1);
+        let lost = router.session_table().take_ended_remote_sessions(|_| true);
+        if is_resync_first {
+            resync(&cluster, 1).await;
+            cluster.settle().await;
+        }
+        router.on_sessions_lost(lost, |node| node == 2).await;
+        resync(&cluster, 1).await;
+        cluster.settle().await;
+
+        for device in &mut devices {
+            let received = std::iter::from_fn(|| device.next_stanza());
+            let unavailable = received.filter(|presence| presence.kind == Kind::Presence(PresenceType::Unavailable));
+            counts.push(unavailable.count());
+        }
+    }
+    assert_eq!(counts, [1; 4]);
+}
+
 #[tokio::test]
 async fn late_revocation_does_not_reveal_newer_resource() {
     for stanza in [
