@@ -2,6 +2,7 @@
 
 use base::settings::{Value, Values};
 use futures_util::future::join_all;
+use tracing::{Dispatch, Level, subscriber::NoSubscriber};
 
 use crate::world::{
     HOST, NOT_AUTHORIZED, PASSWORD, TEMPORARY_FAILURE, World, assert_contains, connection, expect, problems,
@@ -49,6 +50,34 @@ async fn outage_never_counts_as_wrong_password() {
         world.plain_at(&office, name, "wrong").await.unwrap_err();
     }
     assert!(!world.authenticator.limited_sources().is_empty());
+}
+
+/// A name without an account may be a password typed into the wrong field.
+#[tokio::test]
+async fn outage_keeps_unknown_login_names_out_of_the_log() {
+    let world = World::new().await;
+    let [staff] = world.fakes(["staff"]);
+    staff.set("juliet", Some("capulet"));
+    world.sync("staff").await;
+    staff.state.lock().is_unavailable = true;
+
+    // While there is only one dispatcher, tracing lets another test's thread disable a callsite for all threads.
+    let _second_dispatcher = Dispatch::new(NoSubscriber::new());
+    let log = tempfile::NamedTempFile::new().unwrap();
+    let subscriber = tracing_subscriber::fmt()
+        .with_ansi(false)
+        .with_max_level(Level::DEBUG)
+        .with_writer(log.reopen().unwrap());
+    let _guard = tracing::subscriber::set_default(subscriber.finish());
+    for name in ["juliet", "hunter2"] {
+        world.check(name, "capulet", Err(TEMPORARY_FAILURE)).await;
+    }
+
+    let logged = std::fs::read_to_string(log.path()).unwrap();
+    assert!(!logged.contains("hunter2"), "{logged}");
+    for account in [&format!("juliet@{HOST}"), "(unknown)"] {
+        assert_contains(&logged, &format!("the backend is unavailable account={account} "));
+    }
 }
 
 #[tokio::test]
