@@ -8,8 +8,8 @@ use tokio::task::block_in_place;
 
 use crate::{
     auth_backends::{home_with_shop, shop},
-    browser::{Browser, Response},
-    fixture::{Fixture, OTHER, PASSWORD, eventually},
+    browser::{Browser, Response, form_encode},
+    fixture::{Fixture, OTHER, PASSWORD, eventually, home},
 };
 
 const NEW_PASSWORD: &str = "Und Bäche durch des Frühlings";
@@ -104,6 +104,32 @@ async fn user_logs_out_device_exports_data_and_changes_password() -> Result<()> 
     copy.get("/account").says(200, "I forgot my password");
     fixture.hearth(&["account", "lock", &format!("carol@{OTHER}")])?;
     carol.get("/account").says(200, "I forgot my password");
+    Ok(())
+}
+
+#[test]
+fn login_is_refused_however_a_proxy_reports_plaintext() -> Result<()> {
+    let fixture = Fixture::from_home(home()?.with("HEARTH_PROPERTIES__HTTP__PROXIES", "127.0.0.1"), None)?;
+    let form = form_encode(&[("address", "alice"), ("password", PASSWORD)]);
+    for (header, is_encrypted) in [
+        (("X-Forwarded-Proto", "https"), true),
+        (("X-Forwarded-Proto", "https, http"), true),
+        (("Forwarded", "for=192.0.2.1;proto=https"), true),
+        (("X-Forwarded-Proto", "http"), false),
+        (("X-Forwarded-Proto", "HTTP"), false),
+        (("X-Forwarded-Proto", "ws"), false),
+        (("X-Forwarded-Proto", "http, https"), false),
+        (("Forwarded", "for=192.0.2.1;proto=http"), false),
+    ] {
+        let headers = [("Content-Type", "application/x-www-form-urlencoded"), header];
+        let response = fixture.guest()?.send("POST", "/account/login", &headers, &form);
+        if is_encrypted {
+            response.redirects_to("/account");
+        } else {
+            assert_eq!(response.status, 403, "{header:?}");
+            response.says(403, "requires an encrypted connection");
+        }
+    }
     Ok(())
 }
 
