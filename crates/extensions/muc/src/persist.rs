@@ -220,6 +220,13 @@ pub(crate) async fn save(
     if let Some(vcard) = &output.vcard {
         rooms.set_avatar(room, Some(vcard.to_xml().as_bytes())).await?;
     }
+    // Store a cleared subject before the tombstone, so that a crash cannot leave the retracted text behind.
+    if let (Some(old), Some(new)) = (&before.subject, &after.subject)
+        && old.id == new.id
+        && !Arc::ptr_eq(old, new)
+    {
+        rooms.set_subject(room, &new.to_subject(&after.jid)).await?;
+    }
     for message in &output.tombstones {
         let row = message.to_row(room, None);
         storage

@@ -115,8 +115,9 @@ pub(crate) struct Output {
     pub(crate) broadcast_request_id: Option<RequestId>,
     /// Tombstones that replace the versions of a retracted message in the log.
     pub(crate) tombstones: Vec<Arc<LoggedMessage>>,
-    /// Retractions of the message's other versions. Each needs its own stanza ID, so they are committed afterwards.
-    pub(crate) further_retractions: Vec<Stanza>,
+    /// Messages that complete a retraction: the retractions of other versions, and the reset of a retracted subject.
+    /// Each needs its own stanza ID, so they are committed afterwards.
+    pub(crate) follow_ups: Vec<Stanza>,
     /// vCard to store.
     pub(crate) vcard: Option<Element>,
     /// Set if the request destroyed the room.

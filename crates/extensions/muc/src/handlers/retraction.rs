@@ -15,7 +15,7 @@ use protocol::{
 };
 use storage::LogId;
 
-use super::messages;
+use super::{messages, subject};
 use crate::{
     administration::is_service,
     corrections,
@@ -53,7 +53,7 @@ pub(super) fn retract(request: &mut RoomRequest<'_>, id: &str) -> Result<(), Sta
             .child(&Element::new("retract", ns::RETRACT).attr("id", &id))
             .child(&apply_to(&id).child(Element::new("retract", ns::LEGACY_RETRACT)))
             .child(&occupant_id(&author.id));
-        request.output.further_retractions.push(further);
+        request.output.follow_ups.push(further);
     }
 
     let requested_id = request
@@ -97,12 +97,12 @@ pub(crate) fn moderate(request: &mut RoomRequest<'_>, id: LogId, reason: Option<
             .child(&current_format(Element::new("retract", ns::RETRACT).attr("id", &id)))
             .child(&apply_to(&id).child(legacy_format(Element::new("retract", ns::LEGACY_RETRACT))))
     };
-    request.output.further_retractions = other_versions.into_iter().map(notice).collect();
+    request.output.follow_ups.extend(other_versions.into_iter().map(notice));
     announce(request, notice(id));
     Ok(())
 }
 
-/// Stores and broadcasts a retraction that the room has built.
+/// Stores and broadcasts a retraction or follow-up that the room has built.
 pub(crate) fn announce(request: &mut RoomRequest<'_>, retraction: Stanza) {
     let id = request.sequence.to_string();
     messages::publish(request, retraction.id(&id));
@@ -175,6 +175,8 @@ fn replace_with_tombstones(
     let mut versions = corrections::versions(target, known_messages(request));
     versions.retain(|version| version.id == target.id || !is_tombstone(&version.stanza));
     for version in &versions {
+        subject::clear_if_set_by(request, version);
+
         let mut stanza = version.stanza.clone();
         stanza.children.retain(|child| child.is("occupant-id", ns::OCCUPANT_ID));
         // The links let clients show a single tombstone, and let the room recognize the remaining and future versions.

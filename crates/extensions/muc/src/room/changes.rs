@@ -75,18 +75,18 @@ impl Room {
         Ok(())
     }
 
-    /// Commits [`Output::further_retractions`] on behalf of `sender`, whose request has already been acked.
-    pub(super) async fn announce_retractions(&mut self, sender: &Jid, retractions: Vec<Stanza>) {
-        for retraction in retractions {
+    /// Commits [`Output::follow_ups`] on behalf of `sender`, whose request has already been acked.
+    pub(super) async fn commit_follow_ups(&mut self, sender: &Jid, follow_ups: Vec<Stanza>) {
+        for follow_up in follow_ups {
             let inputs = RequestInputs::new(&self.shared, &self.cx);
             let sequence = self.cx.storage().log().next_id();
             let stanza = Stanza::presence(PresenceType::Available).from(sender.clone());
             let mut after = self.state.clone();
             let mut request = RoomRequest::internal(&mut after, &stanza, sequence, &inputs);
-            announce_retraction(&mut request, retraction);
+            announce_retraction(&mut request, follow_up);
             let output = request.output;
             if let Err(error) = self.commit(after, sequence, output, None).await {
-                tracing::warn!(target: "muc", room = %self.state.jid, ?error, "failed to announce retracted correction");
+                tracing::warn!(target: "muc", room = %self.state.jid, ?error, "failed to complete a retraction");
                 return;
             }
         }

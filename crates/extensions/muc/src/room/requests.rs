@@ -325,10 +325,10 @@ impl Room {
             .notifications
             .iter()
             .any(|notification| notification.initiator.is_some());
-        let further_retractions = std::mem::take(&mut output.further_retractions);
+        let follow_ups = std::mem::take(&mut output.follow_ups);
         self.commit(after, sequence, output, Some((node, request_id.number)))
             .await?;
-        self.announce_retractions(sender, further_retractions).await;
+        self.commit_follow_ups(sender, follow_ups).await;
         if is_reload {
             self.flush_occupants().await;
             self.is_stopped = true;

@@ -30,7 +30,7 @@ pub(crate) fn moderate(id: &str) -> String {
     )
 }
 
-fn retraction(id: &str) -> String {
+pub(crate) fn retraction(id: &str) -> String {
     format!("<retract xmlns='urn:xmpp:message-retract:1' id='{id}'")
 }
 
