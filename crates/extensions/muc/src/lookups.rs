@@ -194,7 +194,7 @@ async fn has_blocked(cx: &Context, user: &Jid, sender: &Jid) -> Result<bool, Sta
 }
 
 /// Loads the target of a retraction and its possible versions, unless they are still in the history cache.
-async fn load_uncached_messages(
+pub(crate) async fn load_uncached_messages(
     cx: &Context,
     (state, room_id): (&RoomState, Option<RoomId>),
     sender: &Jid,

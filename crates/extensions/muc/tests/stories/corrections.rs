@@ -1,8 +1,13 @@
 //! Retracting a message removes its corrections (XEP-0308), and leaves no fallback text behind.
 
+use std::time::Duration;
+
 use muc::Settings;
 use protocol::{Condition, xep::stanza_id::StanzaId};
+use storage::LogId;
 use testkit::{
+    Antispam,
+    fake_remote_servers::FakeRemoteServers,
     test_cluster::ClusterHarness,
     test_rooms::{RoomHarness, join},
     test_router::{Client, jid},
@@ -13,6 +18,8 @@ use crate::{
     support::{CRONE, FIRST, HAG, ROOM, THIRD, configure, coven, received, says, send_expecting_error},
 };
 
+const SPAMMER: &str = "mallory@spam.example/a";
+const SMALL_CACHE_BYTES: usize = 20_000;
 const FALLBACK: &str = "<fallback xmlns='urn:xmpp:fallback:0' for='urn:xmpp:message-retract:1'/>\
                         <body>This person attempted to retract a message.</body>";
 
@@ -214,6 +221,92 @@ async fn cleanup_leaves_newcomers_the_conversation_and_no_fallback_text() {
         "{history}"
     );
     assert_eq!(archive.matches("<body>").count(), 3, "{archive}");
+}
+
+/// Opens a room that [`SPAMMER`] has joined, and returns its owner's client.
+async fn room_with_spammer() -> (RoomHarness, Client, FakeRemoteServers) {
+    let settings = Settings {
+        history_bytes: SMALL_CACHE_BYTES,
+        ..Settings::default()
+    };
+    let server = RoomHarness::with_settings(settings).await;
+    let remote = FakeRemoteServers::attach(&server.harness.router);
+    let crone = server.owner(CRONE, FIRST).await;
+    spammer_sends(&server, &join(&format!("{ROOM}/mallory"))).await;
+    (server, crone, remote)
+}
+
+/// Puts the domain of [`SPAMMER`] on the server's blocklist.
+async fn block_spammer(server: &RoomHarness) {
+    let router = &server.harness.router;
+    router
+        .blocklist()
+        .set_configured_domains(vec!["spam.example".to_owned()]);
+    let refreshed = Antispam::from_router(router).blocklist.refresh(router).await;
+    refreshed.expect("query succeeds");
+    router.settled().await;
+}
+
+async fn spammer_sends(server: &RoomHarness, xml: &str) {
+    let xml = xml.replacen(' ', &format!(" from='{SPAMMER}' "), 1);
+    server.harness.inject(&xml).await;
+    server.harness.settled().await;
+}
+
+/// Sends enough messages to push everything else out of the room's history cache.
+async fn fill_history_cache(client: &mut Client) {
+    for _ in 0..3 {
+        says(client, &format!("<body>{}</body>", "x".repeat(SMALL_CACHE_BYTES / 2))).await;
+    }
+}
+
+#[tokio::test]
+async fn blocking_an_author_retracts_the_original_of_a_recent_correction() {
+    for (is_old, is_cached) in [(true, true), (true, false), (false, true), (false, false)] {
+        let (server, mut crone, _remote) = room_with_spammer().await;
+        spammer_sends(&server, &message("0", None, "in good faith")).await;
+        let harmless = last_stanza_id(&mut crone);
+        spammer_sends(&server, &message("1", None, "potions")).await;
+        let original = last_stanza_id(&mut crone);
+        if !is_cached {
+            fill_history_cache(&mut crone).await;
+        }
+        if is_old {
+            let log = server.harness.router.storage().log();
+            log.observe(LogId::first_at(log.next_id().timestamp() + Duration::from_secs(7_200)));
+        }
+        spammer_sends(&server, &message("2", Some("1"), "free potions")).await;
+        let correction = last_stanza_id(&mut crone);
+        block_spammer(&server).await;
+
+        let case = format!("old {is_old}, cached {is_cached}");
+        let live = received(&mut crone);
+        for version in [original, correction] {
+            assert_eq!(live.matches(&retraction(&version)).count(), 1, "{case}: {live}");
+        }
+        assert_eq!(live.contains(&retraction(&harmless)), is_cached && !is_old, "{case}");
+        for kept in newcomer_sees(&server).await {
+            assert!(!kept.contains("potions"), "{case}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn blocking_an_author_clears_their_recent_subject() {
+    for is_cached in [true, false] {
+        let (server, mut crone, _remote) = room_with_spammer().await;
+        crone.sends(&configure(&[("muc#roomconfig_changesubject", "1")])).await;
+        let change = format!("<message type='groupchat' to='{ROOM}'><subject>potions</subject></message>");
+        spammer_sends(&server, &change).await;
+        assert!(received(&mut crone).contains("potions"));
+        if !is_cached {
+            fill_history_cache(&mut crone).await;
+        }
+        block_spammer(&server).await;
+        for kept in newcomer_sees(&server).await {
+            assert!(!kept.contains("potions"), "cached {is_cached}");
+        }
+    }
 }
 
 #[tokio::test]
