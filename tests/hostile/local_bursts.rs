@@ -183,6 +183,20 @@ async fn sender_whose_acks_are_stuck_behind_its_burst_stays_in_room() {
     const MESSAGES: u32 = 1050;
     let (server, mut alice) = start(&SMALL_QUEUES).await;
     let mut bot = SmClient::enable(enter(log_in(&server, "bot", "bridge").await).await).await;
+    // Unlike the reflections that follow them, these stanzas cannot be discarded from the outbox.
+    let to = bot.jid.clone();
+    alice
+        .send(format!("<message type='chat' to='{to}'><body>hi</body></message>"))
+        .await;
+    alice
+        .send(format!(
+            "<iq type='get' id='v' to='{to}'><query xmlns='jabber:iq:version'/></iq>"
+        ))
+        .await;
+    for _ in 0..2 {
+        bot.stanza().await;
+    }
+
     let send_and_ack = async {
         for number in 0..MESSAGES {
             bot.send(&message(number, 2000)).await;

@@ -20,6 +20,10 @@ const STANZAS_PER_ACK_REQUEST: usize = 16;
 #[derive(Debug)]
 pub struct Outbox<T> {
     unacked: VecDeque<T>,
+    /// Stanzas that precede a [presumed](Outbox::presume_acked) one and still need a real ack, with their sequence
+    /// numbers. They are included in `acked` and `presumed`.
+    skipped: VecDeque<(u32, T)>,
+    /// Total size of `unacked` and `skipped`.
     unacked_bytes: usize,
     /// Number of stanzas acknowledged by the peer, modulo 2³².
     acked: u32,
@@ -56,6 +60,7 @@ impl<T> Outbox<T> {
     pub fn with_counters(acked: u32, received: u32) -> Self {
         Self {
             unacked: VecDeque::new(),
+            skipped: VecDeque::new(),
             unacked_bytes: 0,
             acked,
             presumed: 0,
@@ -102,13 +107,13 @@ impl<T> Outbox<T> {
     /// Returns whether every sent stanza has been acked.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.unacked.is_empty()
+        self.unacked.is_empty() && self.skipped.is_empty()
     }
 
     /// Returns whether the unacked stanzas have reached either limit.
     #[must_use]
     pub fn is_full(&self, max_stanzas: usize, max_bytes: usize) -> bool {
-        self.unacked.len() >= max_stanzas || self.unacked_bytes >= max_bytes
+        self.unacked.len() + self.skipped.len() >= max_stanzas || self.unacked_bytes >= max_bytes
     }
 
     /// Returns the unacked stanzas, which are resent on resumption.
@@ -118,17 +123,22 @@ impl<T> Outbox<T> {
 
     /// Returns the unacked stanzas mutably, so that they can be updated before being resent.
     pub fn unacked_mut(&mut self) -> impl Iterator<Item = &mut T> {
-        self.unacked.iter_mut()
+        let skipped = self.skipped.iter_mut().map(|(_, sent)| sent);
+        skipped.chain(&mut self.unacked)
     }
 
     /// Releases excess capacity after a large batch of acks.
     pub fn shrink(&mut self) {
         shrink_if_sparse(&mut self.unacked);
+        shrink_if_sparse(&mut self.skipped);
     }
 
     /// Removes and returns all unacked stanzas.
     pub fn take(&mut self) -> VecDeque<T> {
         self.unacked_bytes = 0;
+        while let Some((_, sent)) = self.skipped.pop_back() {
+            self.unacked.push_front(sent);
+        }
         mem::take(&mut self.unacked)
     }
 
@@ -188,18 +198,31 @@ impl<T: AsRef<Stanza>> Outbox<T> {
         let lag = self.acked.wrapping_sub(h);
         if lag <= self.presumed {
             self.presumed = lag;
-            return Ok(self.acknowledge(self.acked)?);
+            return Ok(self.remove_acked(0));
         }
+        let count = self.count_up_to(h)?;
         self.presumed = 0;
-        Ok(self.acknowledge(h)?)
+        Ok(self.remove_acked(count))
     }
 
-    /// Removes and returns the oldest stanza without waiting for its ack, if `is_dispensable` accepts it.
+    /// Removes and returns the oldest stanza that `is_dispensable` accepts, without waiting for its ack. Older stanzas
+    /// are kept until they are acked.
     ///
     /// The stanza can no longer be resent, so a peer that turns out to have missed it cannot resume the stream.
-    pub fn presume_acked(&mut self, is_dispensable: impl FnOnce(&T) -> bool) -> Option<T> {
-        let sent = self.unacked.pop_front_if(|sent| is_dispensable(sent))?;
+    pub fn presume_acked(&mut self, is_dispensable: impl Fn(&T) -> bool) -> Option<T> {
+        let older = self.unacked.iter().position(is_dispensable)?;
+        for _ in 0..older {
+            let sent = self.presume_oldest()?;
+            self.skipped.push_back((self.acked, sent));
+        }
+
+        let sent = self.presume_oldest()?;
         self.unacked_bytes = self.unacked_bytes.saturating_sub(sent.as_ref().size());
+        Some(sent)
+    }
+
+    fn presume_oldest(&mut self) -> Option<T> {
+        let sent = self.unacked.pop_front()?;
         self.acked = self.acked.wrapping_add(1);
         self.presumed = self.presumed.saturating_add(1);
         Some(sent)
@@ -211,19 +234,34 @@ impl<T: AsRef<Stanza>> Outbox<T> {
     ///
     /// Fails without removing anything if `h` exceeds the number of stanzas sent.
     pub fn acknowledge(&mut self, h: u32) -> Result<impl Iterator<Item = T>, HandledCountTooHigh> {
-        let count = h.wrapping_sub(self.acked) as usize;
-        if count > self.unacked.len() {
-            let unacked = u32::try_from(self.unacked.len()).unwrap_or(u32::MAX);
+        let count = self.count_up_to(h)?;
+        self.presumed = 0;
+        Ok(self.remove_acked(count))
+    }
+
+    /// Returns how many stanzas in `unacked` have a sequence number of at most `h`.
+    fn count_up_to(&self, h: u32) -> Result<u32, HandledCountTooHigh> {
+        let count = h.wrapping_sub(self.acked);
+        let unacked = u32::try_from(self.unacked.len()).unwrap_or(u32::MAX);
+        if count > unacked {
             return Err(HandledCountTooHigh {
                 h,
                 sent: self.acked.wrapping_add(unacked),
             });
         }
-        self.acked = h;
+        Ok(count)
+    }
+
+    /// Removes the skipped stanzas that are no longer presumed, followed by the oldest `count` in `unacked`.
+    fn remove_acked(&mut self, count: u32) -> impl Iterator<Item = T> {
+        let is_acked = |(number, _): &(u32, T)| self.acked.wrapping_sub(*number) >= self.presumed;
+        let skipped_count = self.skipped.partition_point(is_acked);
+        self.acked = self.acked.wrapping_add(count);
+
         let bytes = &mut self.unacked_bytes;
-        Ok(self
-            .unacked
-            .drain(..count)
-            .inspect(|sent| *bytes = bytes.saturating_sub(sent.as_ref().size())))
+        let skipped = self.skipped.drain(..skipped_count).map(|(_, sent)| sent);
+        skipped
+            .chain(self.unacked.drain(..count as usize))
+            .inspect(|sent| *bytes = bytes.saturating_sub(sent.as_ref().size()))
     }
 }
