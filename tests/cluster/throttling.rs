@@ -1,4 +1,4 @@
-//! A sender whose burst to a room is being throttled loses its connection and tries to resume on another node.
+//! A sender whose burst to a room is being throttled loses its connection and returns on another node.
 
 use std::ops::Range;
 
@@ -63,6 +63,22 @@ async fn client_that_missed_discarded_reflections_learns_what_to_resend_from_ano
     fleet.finish()
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn new_login_on_another_node_does_not_discard_backlog() -> Result<()> {
+    const MESSAGES: u32 = 450;
+    let (fleet, mut juliet, mut romeo) = start(&[("MUC__USER_RATE_PER_SECOND", "20")]).await?;
+    for number in 0..MESSAGES {
+        romeo.send(&message(number, 0)).await;
+    }
+    romeo.wire.send("</stream:stream>").await;
+    expect_burst(&mut juliet, 0..220).await?;
+
+    let successor = bind(&fleet, 2, "romeo").await?;
+    ensure!(successor.jid != romeo.jid, "the session was replaced");
+    expect_burst(&mut juliet, 220..MESSAGES).await?;
+    fleet.finish()
+}
+
 /// Starts two nodes with these properties. Juliet and Romeo join the room through the first one.
 async fn start(properties: &[(&str, &str)]) -> Result<(Fleet, Client, SmClient)> {
     let mut fleet = Fleet::prepare(Kind::Postgres, 2).await?;
@@ -82,12 +98,17 @@ async fn start(properties: &[(&str, &str)]) -> Result<(Fleet, Client, SmClient)>
     Ok((fleet, juliet, romeo))
 }
 
-async fn enter(fleet: &Fleet, name: &str) -> Result<Client> {
+async fn bind(fleet: &Fleet, node: usize, name: &str) -> Result<Client> {
     let account: Jid = format!("{name}@{DOMAIN}").parse()?;
     let rejected = |rejection: Element| anyhow!("{name}'s login was rejected: {}", rejection.to_xml());
-    let login = Connect::DirectTls(fleet.address(1)?).log_in(&account, PASSWORD).await;
-    let mut client = login.map_err(rejected)?.bind("desk").await.map_err(rejected)?;
+    let login = Connect::DirectTls(fleet.address(node)?)
+        .log_in(&account, PASSWORD)
+        .await;
+    login.map_err(rejected)?.bind("desk").await.map_err(rejected)
+}
 
+async fn enter(fleet: &Fleet, name: &str) -> Result<Client> {
+    let mut client = bind(fleet, 1, name).await?;
     client.send(join(&format!("{ROOM}/{name}"))).await;
     client
         .receive(|stanza| stanza.find("subject", ns::CLIENT).is_some())

@@ -99,19 +99,23 @@ async fn burst_arrives_over_websocket_and_bosh() {
 #[derive(Debug, Clone, Copy)]
 enum Exit {
     CloseStream,
+    /// Sends unavailable presence first, as most libraries do.
+    LogOut,
     DropConnection,
     RunAgain,
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn burst_outlives_script_that_exits_after_writing() {
-    for exit in [Exit::CloseStream, Exit::DropConnection, Exit::RunAgain] {
+    for exit in [Exit::CloseStream, Exit::LogOut, Exit::DropConnection, Exit::RunAgain] {
         let (server, mut alice) = start(&[(USER_RATE, "30")]).await;
         let mut bot = enter(log_in(&server, "bot", "script").await).await;
         send_burst(&mut bot, 0..520).await;
         bot.receive_all().await;
-        if let Exit::CloseStream = exit {
-            bot.send("</stream:stream>").await;
+        match exit {
+            Exit::CloseStream => bot.send("</stream:stream>").await,
+            Exit::LogOut => bot.send("<presence type='unavailable'/></stream:stream>").await,
+            Exit::DropConnection | Exit::RunAgain => {}
         }
         drop(bot);
         if let Exit::RunAgain = exit {
@@ -124,16 +128,58 @@ async fn burst_outlives_script_that_exits_after_writing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn reconnecting_flushes_only_one_minute_of_backlog() {
-    let (server, mut alice) = start(&[(USER_RATE, "2")]).await;
-    let mut bot = enter(log_in(&server, "bot", "script").await).await;
-    send_burst(&mut bot, 0..1000).await;
-    bot.receive_all().await;
-    log_in(&server, "bot", "script").await;
+async fn new_login_neither_discards_nor_flushes_backlog() {
+    for is_connected in [true, false] {
+        let (server, mut alice) = start(&[(USER_RATE, "20")]).await;
+        let mut first = enter(log_in(&server, "bot", "script").await).await;
+        send_burst(&mut first, 0..400).await;
+        first.receive_all().await;
+        let first_jid = first.jid.clone();
+        let _first = is_connected.then_some(first);
 
-    expect_burst(&mut alice, 0..130).await;
+        let mut second = enter(log_in(&server, "bot", "script").await).await;
+        assert_ne!(second.jid, first_jid);
+        second.send(message(9999, 0)).await;
+        alice.receive(|stanza| body(stanza) == Some(9999)).await;
+        assert!(alice.unread().iter().all(|stanza| body(stanza) != Some(399)));
+        expect_burst(&mut alice, 0..400).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn backlogs_count_toward_session_limit() {
+    let (server, _alice) = start(&[(USER_RATE, "1"), ("SESSIONS__MAX_PER_ACCOUNT", "2")]).await;
+    for _ in 0..2 {
+        let mut bot = enter(log_in(&server, "bot", "script").await).await;
+        send_burst(&mut bot, 0..300).await;
+        bot.receive_all().await;
+    }
+
+    let account = "bot@localhost".parse().unwrap();
+    let login = Connect::DirectTls(server.addresses().c2s_tls).log_in(&account, PASSWORD);
+    let rejection = login.await.unwrap().bind("script").await.err().unwrap().to_xml();
+    assert!(rejection.contains("resource-limit-exceeded"), "{rejection}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn closing_session_bounces_every_message_that_is_not_sent() {
+    const MESSAGES: u32 = 400;
+    // At this rate, even the stanzas in the background exceed what a closed session may flush.
+    let (server, mut alice) = start(&[(USER_RATE, "1")]).await;
+    let mut bot = enter(log_in(&server, "bot", "script").await).await;
+    send_burst(&mut bot, 0..MESSAGES).await;
+    bot.receive_all().await;
+
+    block_in_place(|| server.home().hearth(&["session", "close", "bot@localhost/script"], "")).unwrap();
+    bot.wait_for_close().await;
     alice.receive(|stanza| stanza.get("type") == Some("unavailable")).await;
-    assert!(alice.unread().len() < 500, "{} more messages", alice.unread().len());
+
+    let bounces = bot.unread().iter().filter(|stanza| stanza.get("type") == Some("error"));
+    let bounced = bounces.map(|bounce| bounce.get("id").unwrap()[1..].parse::<u32>().unwrap());
+    let mut numbers: Vec<u32> = alice.unread().iter().filter_map(body).chain(bounced).collect();
+    numbers.sort_unstable();
+    assert_eq!(numbers, Vec::from_iter(0..MESSAGES));
+    assert!(server.home().log().contains("before its throttled stanzas were sent"));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -7,7 +7,8 @@
 //! delays nobody else. That task's queue is bounded, and reading from the sender's connection pauses when it is full.
 //!
 //! A closed session must end promptly, so it cannot wait. Its backlog overdraws the account's own limits by up to a
-//! minute, which the next session pays off, and the rest is rejected. Reconnecting therefore never raises the rate.
+//! minute, which the next session pays off, and the rest is rejected. Reconnecting therefore never raises the rate. A new
+//! login closes a throttled session only if its client can resume, and so knows which stanzas were not handled.
 //!
 //! Remote servers multiplex many senders onto one stream, so the room still rejects their excess.
 

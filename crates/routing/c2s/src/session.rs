@@ -119,8 +119,13 @@ async fn disconnect(mut stream: Box<ConnectedStream>, reason: Disconnect) {
             tokio::time::Instant::now().into_std(),
         );
     }
+    let was_throttled = stream.is_throttled();
     let reason = stream.finish_backlog(reason).await;
+    stream.bound.session.set_stream_backlog(false);
     stream.flush_once().await;
+    if was_throttled && matches!(reason, Disconnect::Closed(Some(_))) {
+        stream.bounce_backlog().await;
+    }
     let ConnectedStream {
         server,
         bound,
@@ -257,6 +262,7 @@ impl ConnectedStream {
                 return Poll::Ready(Event::Fenced);
             }
 
+            self.report_backlog();
             let was_congested = self.connection.is_congested();
             // Stop processing input, even if it is already buffered, while the client is not reading or is rate
             // limited.

@@ -1,7 +1,8 @@
 //! Resource binding (RFC 6120 §7) and the resolution of resource conflicts.
 //!
 //! A full JID belongs to at most one session in the whole cluster. If a client requests a resource that is in use, the
-//! conflict policy either rejects the request or *displaces* (closes) the existing session.
+//! conflict policy either rejects the request or *displaces* (closes) the existing session. A session that
+//! is still sending a throttled backlog is never displaced, because that would lose the backlog.
 
 use base::settings::{Slot, Value};
 use std::{sync::Arc, time::Duration};
@@ -60,6 +61,7 @@ impl Router {
     /// # Errors
     /// - `conflict` if the resource is in use and `policy` keeps the existing session, or if this bind has stalled and
     ///   a later one has taken the resource.
+    /// - [`backlog_conflict`] if the existing session is still sending throttled stanzas.
     /// - `resource-constraint` if the account is at its session limit and all sessions are connected.
     /// - `not-authorized` if the login is no longer valid. See
     ///   [`AccessControl::is_login_valid`](crate::AccessControl::is_login_valid).
@@ -307,6 +309,10 @@ pub(crate) async fn displace(other: &Session, policy: ConflictPolicy) -> Result<
             "the resource is in use by another client of this account",
         ));
     }
+    if other.is_sending_backlog() {
+        return Err(backlog_conflict());
+    }
+
     other.close(StreamError::with_text(
         StreamCondition::Conflict,
         "replaced by a new session with the same resource",
@@ -316,6 +322,16 @@ pub(crate) async fn displace(other: &Session, policy: ConflictPolicy) -> Result<
         tracing::warn!(target: "router", domain = other.jid.domain(), "timed out waiting for displaced session to end");
     }
     Ok(has_ended)
+}
+
+/// Returns the error for a resource whose session must first finish sending its throttled stanzas. The caller can bind
+/// a different resource instead.
+#[must_use]
+pub fn backlog_conflict() -> StanzaError {
+    StanzaError::with_text(
+        Condition::Conflict,
+        "the session with this resource is still sending throttled stanzas",
+    )
 }
 
 /// Returns the error for a bind that the cluster did not confirm in time.

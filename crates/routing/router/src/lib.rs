@@ -120,7 +120,7 @@ pub use accounts::Accounts;
 pub use admission::{Admission, is_self_presence, room_removal_presence};
 pub use archive_reads::ReplayAction;
 pub use async_trait::async_trait;
-pub use bind::ConflictPolicy;
+pub use bind::{ConflictPolicy, backlog_conflict};
 pub use context::Context;
 pub use core_components::Core;
 pub use database_timeout::{database_stanza_error, with_database_timeout};

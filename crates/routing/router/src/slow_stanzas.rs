@@ -1,14 +1,16 @@
 //! Moves a client's slow stanzas, typically those waiting for the database, to background tasks.
 //!
 //! A client's stanzas are normally handled sequentially. One that blocks is finished in a separate task so that it does
-//! not hold up the rest, subject to two ordering rules:
+//! not hold up the rest, subject to three ordering rules:
 //!
 //! - Stanzas to the same recipient stay in order (RFC 6120 §10.1).
 //! - All presence stays in order, so that a client never appears available after logging out.
+//! - A logout follows all earlier messages, because it removes the client from the rooms that they may be addressed to.
 
 use std::{
     future::{Future, poll_fn},
     hash::{DefaultHasher, Hash, Hasher},
+    mem,
     pin::pin,
     sync::{
         Arc,
@@ -19,10 +21,10 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use protocol::{Child, Jid, Kind, Stanza, stream::tree};
+use protocol::{Child, Jid, Kind, PresenceType, Stanza, stream::tree};
 use tokio::{sync::Notify, time::sleep};
 
-use crate::{AckGuard, BoxFuture, Router, Session, pending_acks::StanzaNumber, resend};
+use crate::{AckGuard, AckMode, BoxFuture, MAX_INBOX_BYTES, Router, Session, pending_acks::StanzaNumber, resend};
 
 /// Time for which a stanza may block later ones, provided that none is in the background yet. A healthy database
 /// responds sooner, so clients usually receive their responses in order.
@@ -45,6 +47,8 @@ pub(crate) struct SlowStanzas {
     is_grace_over: AtomicBool,
     /// See [`Session::is_throttled`].
     is_throttled: AtomicBool,
+    /// See [`Session::set_stream_backlog`].
+    has_stream_backlog: AtomicBool,
 }
 
 #[derive(Debug, Default)]
@@ -53,6 +57,9 @@ struct State {
     waiting: Vec<(u64, QueuedStanza)>,
     /// The most recently assigned sequence number.
     last_number: u64,
+    /// See [`Session::take_final_bounces`].
+    final_bounces: Vec<Stanza>,
+    final_bounce_bytes: usize,
 }
 
 /// The properties of a background stanza that determine its ordering and memory cost.
@@ -60,7 +67,9 @@ struct State {
 struct QueuedStanza {
     /// Hash of the recipient. A collision only causes unnecessary waiting.
     recipient: u64,
-    is_presence: bool,
+    kind: Kind,
+    /// Whether the stanza is an unavailable presence broadcast.
+    is_logout: bool,
     bytes: usize,
 }
 
@@ -82,13 +91,20 @@ impl QueuedStanza {
         }
         Self {
             recipient: hasher.finish(),
-            is_presence: matches!(stanza.kind, Kind::Presence(_)),
+            kind: stanza.kind,
+            is_logout: stanza.kind == Kind::Presence(PresenceType::Unavailable) && stanza.to.is_none(),
             bytes: memory_cost(stanza),
         }
     }
 
     fn must_follow(&self, earlier: &Self) -> bool {
-        self.recipient == earlier.recipient || (self.is_presence && earlier.is_presence)
+        self.recipient == earlier.recipient
+            || (self.is_presence() && earlier.is_presence())
+            || (self.is_logout && matches!(earlier.kind, Kind::Message(_)))
+    }
+
+    fn is_presence(&self) -> bool {
+        matches!(self.kind, Kind::Presence(_))
     }
 }
 
@@ -119,7 +135,16 @@ impl SlowStanzas {
 
     /// Returns whether a presence stanza is in the background.
     pub(crate) fn has_presence(&self) -> bool {
-        self.state.lock().waiting.iter().any(|(_, queued)| queued.is_presence)
+        self.state.lock().waiting.iter().any(|(_, queued)| queued.is_presence())
+    }
+
+    /// Keeps a bounce for [`Session::take_final_bounces`], unless those already kept would fill an inbox.
+    pub(crate) fn keep_final_bounce(&self, bounce: Stanza) {
+        let mut state = self.state.lock();
+        if state.final_bounce_bytes < MAX_INBOX_BYTES {
+            state.final_bounce_bytes += bounce.size();
+            state.final_bounces.push(bounce);
+        }
     }
 
     /// Returns whether a new stanza must wait for one that is in the background.
@@ -187,6 +212,27 @@ impl Session {
     #[must_use]
     pub fn is_throttled(&self) -> bool {
         self.slow_stanzas.is_throttled.load(Ordering::Relaxed)
+    }
+
+    /// Records whether the stream has buffered throttled stanzas that the client cannot resend by resuming.
+    pub fn set_stream_backlog(&self, has_backlog: bool) {
+        self.slow_stanzas
+            .has_stream_backlog
+            .store(has_backlog, Ordering::Relaxed);
+    }
+
+    /// Returns whether closing the session would lose throttled stanzas. A client that can resume keeps its own copies.
+    pub(crate) fn is_sending_backlog(&self) -> bool {
+        let may_resume = self.stats.acks() == AckMode::Resumable && !self.inbox.is_ending();
+        let has_stream_backlog = self.slow_stanzas.has_stream_backlog.load(Ordering::Relaxed);
+        (has_stream_backlog || self.is_throttled() && !may_resume) && !self.inbox.is_closed()
+    }
+
+    /// Returns the bounces for throttled stanzas that were rejected after the inbox had closed. They are kept only for
+    /// clients without acks, which have no other way to learn of the loss.
+    #[must_use]
+    pub fn take_final_bounces(&self) -> Vec<Stanza> {
+        mem::take(&mut self.slow_stanzas.state.lock().final_bounces)
     }
 }
 
@@ -342,6 +388,11 @@ mod tests {
             ("<message to='juliet@localhost'/>", "<presence/>", false),
             (
                 "<presence to='juliet@localhost'/>",
+                "<presence type='unavailable'/>",
+                true,
+            ),
+            (
+                "<message to='juliet@localhost'/>",
                 "<presence type='unavailable'/>",
                 true,
             ),

@@ -42,7 +42,8 @@ impl SessionTable {
 
     fn longest_suspended_local(&self, account: &str) -> Option<(Instant, Arc<Session>)> {
         let sessions = self.directory.sessions(account).into_iter();
-        let suspended = sessions.filter_map(|session| Some((session.stats.disconnected_at()?, session)));
+        let replaceable = sessions.filter(|session| !session.is_sending_backlog());
+        let suspended = replaceable.filter_map(|session| Some((session.stats.disconnected_at()?, session)));
         suspended.min_by_key(|(since, _)| *since)
     }
 

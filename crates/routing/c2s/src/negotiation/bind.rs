@@ -49,12 +49,24 @@ impl Negotiation {
         }
     }
 
-    /// Binds the requested resource, or a random one if none was requested.
+    /// Binds the requested resource, or a random one if none was requested or its session is still sending a throttled
+    /// backlog (RFC 6120 §7.7.2.2).
     ///
     /// The inner error rejects only this request. The outer error closes the stream, which happens if the account has
     /// changed since authentication, or if the client has disconnected. It may have bound the same resource on another
     /// connection, which this request must not displace.
     pub(super) async fn bind_resource(
+        &mut self,
+        resource: Option<&str>,
+        is_bind2: bool,
+    ) -> Result<Result<Arc<Session>, StanzaError>, ConnectionError> {
+        match self.try_bind(resource, is_bind2).await? {
+            Err(error) if error == router::backlog_conflict() => Box::pin(self.try_bind(None, is_bind2)).await,
+            outcome => Ok(outcome),
+        }
+    }
+
+    async fn try_bind(
         &mut self,
         resource: Option<&str>,
         is_bind2: bool,

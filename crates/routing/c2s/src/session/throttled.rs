@@ -5,25 +5,44 @@
 //!   give up on the connection.
 //! - Once the read-ahead buffer is full, the client's acks and ping responses are stuck in its socket. The session then
 //!   stops waiting for them.
-//! - A script may disconnect as soon as it has written its messages. Its session stays until the backlog is handled.
+//! - A script may disconnect as soon as it has written its messages. Its session stays until the backlog is handled,
+//!   and a new login does not replace it.
+//! - If the server closes the session anyway, the rest of the backlog is bounced or stays unacknowledged.
 
 use std::{
     collections::VecDeque,
     future::poll_fn,
     task::{Context, Poll},
+    time::Duration,
 };
 
-use protocol::{IqType, Kind, MessageType, Stanza, StreamCondition, StreamError, ns, stream::Frame};
+use protocol::{
+    Condition, IqType, Kind, MessageType, Stanza, StanzaError, StreamCondition, StreamError, ns, stream::Frame,
+};
 use router::{Delivery, InboxEvent};
+use tokio::time::timeout;
 
 use super::{ConnectedStream, Disconnect, Event, postponed::can_be_postponed};
+use crate::reject;
 
 /// Size of the undelivered stanzas at which a disconnected session stops draining its inbox.
 const MAX_RETAINED_BYTES: usize = 1024 * 1024;
+/// Time allowed for a closed session's background stanzas to be sent or rejected.
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl ConnectedStream {
     pub(super) fn is_throttled(&self) -> bool {
         self.bound.session.is_throttled() || self.postponed.is_throttled()
+    }
+
+    /// Tells the router whether replacing the session would lose postponed stanzas.
+    pub(super) fn report_backlog(&self) {
+        let has_backlog = self.postponed.is_throttled() && !self.may_resume();
+        self.bound.session.set_stream_backlog(has_backlog);
+    }
+
+    fn may_resume(&self) -> bool {
+        self.bound.is_resumable() && !self.postponed.contains_stream_end()
     }
 
     /// Postpones a frame behind the throttled backlog, answering it first if it only checks the connection.
@@ -59,16 +78,16 @@ impl ConnectedStream {
     /// Handles the backlog of a client that has disconnected for `reason` and cannot resume. Returns the reason
     /// with which the stream finally ends.
     pub(super) async fn finish_backlog(&mut self, reason: Disconnect) -> Disconnect {
-        let may_resume = self.bound.is_resumable() && !self.postponed.contains_stream_end();
         let is_wanted = match &reason {
             Disconnect::Lost | Disconnect::LimitExceeded(_) => true,
             Disconnect::Closed(error) => error.as_ref().is_some_and(keeps_backlog),
             Disconnect::ResumeRequested(_) | Disconnect::Fenced => false,
         };
-        if may_resume || !is_wanted || !self.postponed.is_throttled() {
+        if self.may_resume() || !is_wanted || !self.postponed.is_throttled() {
             return reason;
         }
 
+        self.report_backlog();
         self.server.router.on_disconnected(&self.bound.session);
         if !self.postponed.contains_stream_end() {
             // A client with acks may resend the backlog in a new session long before this one ends.
@@ -89,6 +108,38 @@ impl ConnectedStream {
                 Ok(Some(reason)) => return reason,
                 Err(error) => return Disconnect::Closed(Some(error)),
             }
+        }
+    }
+
+    /// Bounces what is left of the backlog when the stream ends with an error. A client with acks can already tell
+    /// which stanzas were not handled.
+    pub(super) async fn bounce_backlog(&mut self) {
+        if self.bound.stream_management.is_some() {
+            return;
+        }
+
+        let session = self.bound.session.clone();
+        if session.inbox.is_closed() {
+            let _ = timeout(SETTLE_TIMEOUT, session.stanzas_handled()).await;
+        }
+        let mut bounces = session.take_final_bounces();
+        let text = "the session ended while this stanza was waiting for a rate limit";
+        let error = StanzaError::with_text(Condition::ResourceConstraint, text);
+        while let Some(Event::Frame(frame)) = self.next_frame() {
+            if let Frame::Stanza(stanza) = frame {
+                bounces.extend(reject(&stanza.from(session.jid.clone()), &error));
+            }
+        }
+        if bounces.is_empty() {
+            return;
+        }
+
+        // The client may be long gone, so tell the administrator too.
+        let account = &session.account.jid;
+        let stanzas = bounces.len();
+        tracing::warn!(target: "c2s", %account, stanzas, "session closed before its throttled stanzas were sent");
+        for bounce in &bounces {
+            self.server.write_stanza(&mut *self.connection, &session.jid, bounce);
         }
     }
 

@@ -320,6 +320,8 @@ pub(crate) enum DisplaceReply {
     Rejected,
     /// The session did not end in time.
     TimedOut,
+    /// The session is kept until it has sent its throttled stanzas.
+    SendingBacklog,
 }
 
 /// The wire representation of [`ConflictPolicy`].

@@ -18,7 +18,7 @@ use super::{
 };
 use crate::{
     ConflictPolicy, Router, Session, SessionTable,
-    bind::{DISPLACE_TIMEOUT, cluster_unavailable, displace},
+    bind::{DISPLACE_TIMEOUT, backlog_conflict, cluster_unavailable, displace},
 };
 
 /// Time allowed for a peer to close its session. One second longer than the peer's own timeout, so that its response
@@ -100,6 +100,7 @@ impl SessionTable {
         match displace(&session, policy.into()).await {
             Ok(true) => DisplaceReply::Ended,
             Ok(false) => DisplaceReply::TimedOut,
+            Err(error) if error == backlog_conflict() => DisplaceReply::SendingBacklog,
             Err(_) => DisplaceReply::Rejected,
         }
     }
@@ -156,6 +157,7 @@ impl SessionTable {
                 Condition::Conflict,
                 "the resource is in use by another client of this account",
             )),
+            Some(Ok(DisplaceReply::SendingBacklog)) => Err(backlog_conflict()),
             // The old session may still be active, and a full JID must never have two sessions.
             Some(Ok(DisplaceReply::TimedOut) | Err(_)) => Err(StanzaError::with_text(
                 Condition::Conflict,
