@@ -9,7 +9,9 @@ use testkit::{
     stanza_errors::response_error,
     test_rooms::{RoomHarness, join},
     test_router::{Client, jid},
+    wait,
 };
+use tokio::time;
 
 use crate::support::{CRONE, FIRST, HAG, ROOM, SECOND, THIRD, change_lists, configure, coven};
 
@@ -45,6 +47,30 @@ async fn send_burst(server: &RoomHarness, client: &mut Client, stanzas: impl Ite
     server.harness.settled().await;
 }
 
+/// Like [`send_burst`], but stops the clock while sending and checks that part of the burst is held back.
+async fn send_throttled(server: &RoomHarness, client: &mut Client, stanzas: impl Iterator<Item = String>) {
+    let send = async {
+        for stanza in stanzas {
+            client.sends_without_waiting(&stanza).await;
+        }
+        // Let every stanza that is not waiting for a timer finish.
+        for _ in 0..1000 {
+            tokio::task::yield_now().await;
+        }
+    };
+    time::pause();
+    tokio::select! {
+        () = send => {}
+        // A paused clock advances only while the runtime is idle.
+        () = wait::until(|| false) => {}
+    }
+    assert!(client.session.is_throttled(), "no stanza is waiting");
+    time::resume();
+
+    client.session.stanzas_handled().await;
+    server.harness.settled().await;
+}
+
 fn errors(client: &mut Client) -> Vec<Condition> {
     let stanzas = iter::from_fn(|| client.next_stanza());
     let errors = stanzas.filter_map(|stanza| StanzaError::from_stanza(&stanza));
@@ -64,8 +90,19 @@ async fn excess_stanzas_from_local_user_arrive_in_order() {
     for stanza in [groupchat, private_message, presence] {
         let (server, _crone, mut wicca, mut hag) = coven().await;
         limit_rate(&server);
-        send_burst(&server, &mut hag, (0..COUNT).map(stanza)).await;
+        send_throttled(&server, &mut hag, (0..COUNT).map(stanza)).await;
         assert_eq!(errors(&mut hag), [], "{}", stanza(0));
+        assert_eq!(numbers(&mut wicca), Vec::from_iter(0..COUNT), "{}", stanza(0));
+    }
+}
+
+#[tokio::test]
+async fn logout_does_not_overtake_throttled_messages() {
+    for stanza in [groupchat, private_message] {
+        let (server, _crone, mut wicca, mut hag) = coven().await;
+        limit_rate(&server);
+        let logout = "<presence type='unavailable'/>".to_owned();
+        send_throttled(&server, &mut hag, (0..COUNT).map(stanza).chain([logout])).await;
         assert_eq!(numbers(&mut wicca), Vec::from_iter(0..COUNT), "{}", stanza(0));
     }
 }
@@ -74,13 +111,14 @@ async fn excess_stanzas_from_local_user_arrive_in_order() {
 async fn local_users_who_exceed_shared_limit_lose_no_messages() {
     let (server, mut crone, mut wicca, mut hag) = coven().await;
     let settings = Settings {
-        room_rate: 10,
+        room_rate: 5,
         ..Settings::default()
     };
     server.settings.store(settings.into());
-    send_burst(&server, &mut wicca, (0..90).map(groupchat)).await;
-    send_burst(&server, &mut hag, (90..180).map(groupchat)).await;
-    assert_eq!(numbers(&mut crone), Vec::from_iter(0..180));
+    // The shared burst is 75 stanzas, and neither sender reaches their own limit.
+    send_burst(&server, &mut wicca, (0..10).map(groupchat)).await;
+    send_throttled(&server, &mut hag, (10..90).map(groupchat)).await;
+    assert_eq!(numbers(&mut crone), Vec::from_iter(0..90));
 }
 
 #[tokio::test]
@@ -94,7 +132,7 @@ async fn excess_invitations_to_local_users_are_delayed() {
         )
     };
     let counts = iter::repeat_n(50, 40).chain([5]);
-    send_burst(&server, &mut crone, counts.map(invite)).await;
+    send_throttled(&server, &mut crone, counts.map(invite)).await;
     assert!(!errors(&mut crone).contains(&Condition::ResourceConstraint));
 }
 
@@ -115,7 +153,7 @@ async fn slow_mode_still_rejects_local_burst() {
     crone
         .sends(&configure(&[("muc#roomconfig_slow_mode_duration", "600")]))
         .await;
-    send_burst(&server, &mut hag, (0..COUNT).map(groupchat)).await;
+    send_throttled(&server, &mut hag, (0..COUNT).map(groupchat)).await;
     assert_eq!(numbers(&mut wicca), [0]);
     assert_eq!(errors(&mut hag), [Condition::PolicyViolation; COUNT - 1]);
 }
@@ -179,5 +217,6 @@ async fn long_member_list_changes_atomically_with_few_statements() {
 
 testkit::across_nodes![
     excess_stanzas_from_local_user_arrive_in_order,
+    logout_does_not_overtake_throttled_messages,
     slow_mode_still_rejects_local_burst,
 ];

@@ -3,13 +3,16 @@
 use std::sync::Arc;
 
 use protocol::ns;
-use testkit::test_rooms::RoomHarness;
+use testkit::{test_rooms::RoomHarness, test_router::Client, wait};
+use tokio::time;
 
-use crate::{GATEWAY, SECRET, TestServer};
+use crate::{GATEWAY, Gateway, SECRET, TestServer};
 
 const ROOM: &str = "irc@conference.localhost";
 /// Exceeds a trusted sender's burst allowance by ten seconds' worth.
 const MESSAGES: usize = 1100;
+/// Keeps a message out of the archive, whose writer needs a running clock.
+const NO_STORE: &str = "<no-store xmlns='urn:xmpp:hints'/>";
 
 /// Builds the stanzas with which one of the gateway's addresses joins the room and sends `texts`.
 fn speak(nick: &str, texts: &[String]) -> String {
@@ -18,8 +21,42 @@ fn speak(nick: &str, texts: &[String]) -> String {
         "<presence {from} to='{ROOM}/{nick}'><x xmlns='{}'/></presence>",
         ns::MUC
     );
-    let message = |text| format!("<message {from} type='groupchat' to='{ROOM}'><body>{text}</body></message>");
+    let message =
+        |text| format!("<message {from} type='groupchat' to='{ROOM}'><body>{text}</body>{NO_STORE}</message>");
     join + &texts.iter().map(message).collect::<String>()
+}
+
+async fn next_text(client: &mut Client) -> String {
+    loop {
+        client.waits_for_stanza().await;
+        if let Some(body) = client.next_stanza().unwrap().find("body", ns::CLIENT) {
+            return body.text();
+        }
+    }
+}
+
+/// Sends `stanzas` while the clock is stopped, and checks that exactly `count` messages reach `occupant`. Returns their
+/// texts.
+async fn send_throttled(gateway: &mut Gateway, stanzas: &str, occupant: &mut Client, count: usize) -> Vec<String> {
+    let mut texts = Vec::new();
+    let exchange = async {
+        gateway.send(stanzas).await;
+        while texts.len() < count {
+            texts.push(next_text(occupant).await);
+        }
+
+        let barrier = format!("<message type='groupchat' to='{ROOM}'><body>barrier</body>{NO_STORE}</message>");
+        occupant.sends_without_waiting(&barrier).await;
+        assert_eq!(next_text(occupant).await, "barrier");
+    };
+    time::pause();
+    tokio::select! {
+        () = exchange => {}
+        // A paused clock advances only while the runtime is idle.
+        () = wait::until(|| false) => {}
+    }
+    time::resume();
+    texts
 }
 
 #[tokio::test]
@@ -30,14 +67,13 @@ async fn burst_arrives_in_order_without_delaying_other_addresses() {
     let mut gateway = server.connect(GATEWAY, SECRET).await.unwrap();
     let burst: Vec<String> = (0..MESSAGES).map(|number| number.to_string()).collect();
     let others = ["a", "b"].map(|nick| speak(nick, &["hi".to_owned()]));
-    gateway.send(&(speak("bot", &burst) + &others.concat())).await;
+    let stanzas = speak("bot", &burst) + &others.concat();
+    // The join takes one of the bot's 1,000 tokens.
+    let mut texts = send_throttled(&mut gateway, &stanzas, &mut juliet, 999 + others.len()).await;
 
-    let mut texts = Vec::new();
     let receive = async {
         while texts.len() < MESSAGES + others.len() {
-            juliet.waits_for_stanza().await;
-            let stanza = juliet.next_stanza().unwrap();
-            texts.extend(stanza.find("body", ns::CLIENT).map(protocol::Child::text));
+            texts.push(next_text(&mut juliet).await);
         }
     };
     let read_reflections = async {
@@ -66,26 +102,16 @@ async fn new_connection_does_not_overtake_throttled_backlog() {
     let server = TestServer::with_harness(rooms.harness);
     let burst: Vec<String> = (0..215).map(|number| number.to_string()).collect();
     let (backlog, rest) = burst.split_at(214);
-    let mut next_text = async || loop {
-        juliet.waits_for_stanza().await;
-        if let Some(body) = juliet.next_stanza().unwrap().find("body", ns::CLIENT) {
-            break body.text();
-        }
-    };
 
     let mut first = server.connect(GATEWAY, SECRET).await.unwrap();
     let marker = speak("other", &["read".to_owned()]);
-    first.send(&(speak("bot", backlog) + &marker)).await;
-    let mut texts = Vec::new();
-    while texts.last().is_none_or(|text| text != "read") {
-        texts.push(next_text().await);
-    }
-    texts.pop();
+    let mut texts = send_throttled(&mut first, &(speak("bot", backlog) + &marker), &mut juliet, 200).await;
+    texts.retain(|text| text != "read");
 
     let mut second = server.connect(GATEWAY, SECRET).await.unwrap();
     second.send(&speak("bot", rest)).await;
     while texts.len() < burst.len() {
-        texts.push(next_text().await);
+        texts.push(next_text(&mut juliet).await);
     }
     assert_eq!(texts, burst);
 }
