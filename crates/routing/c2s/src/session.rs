@@ -121,7 +121,7 @@ async fn disconnect(mut stream: Box<ConnectedStream>, reason: Disconnect) {
     }
     let was_throttled = stream.is_throttled();
     let reason = stream.finish_backlog(reason).await;
-    stream.bound.session.set_stream_backlog(false);
+    stream.bound.session.throttled.set_buffered(false);
     stream.flush_once().await;
     if was_throttled && matches!(reason, Disconnect::Closed(Some(_))) {
         stream.bounce_backlog().await;

@@ -11,7 +11,10 @@ use protocol::{Condition, Jid, StanzaError, StreamCondition, StreamError};
 use storage::{Clock, SessionData, SystemClock};
 use tokio::time::timeout;
 
-use crate::{Account, ClientInfo, Router, Session, SessionEntry, hosts::host_gone, session_directory::InsertError};
+use crate::{
+    Account, ClientInfo, Router, Session, SessionEntry, hosts::host_gone, session_directory::InsertError,
+    throttled_stanzas::is_sending_backlog,
+};
 
 /// Determines what happens when a client binds a resource that is already in use.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -309,7 +312,7 @@ pub(crate) async fn displace(other: &Session, policy: ConflictPolicy) -> Result<
             "the resource is in use by another client of this account",
         ));
     }
-    if other.is_sending_backlog() {
+    if is_sending_backlog(other) {
         return Err(backlog_conflict());
     }
 

@@ -10,7 +10,7 @@
 //! - Construction: `core_components` (state built before the router), `extensions` (what other crates plug in)
 //! - Stanza pipeline: `route` (entry point), `stage` (ordered handlers), `builtin` (the router's own stages), `filter`
 //! - Ordering: `sequencer` (per-account order), `resend` (recognizing resends), `sender_queues` (per-sender order),
-//!   `slow_stanzas` (background processing)
+//!   `slow_stanzas` (background processing), `throttled_stanzas` (a sender's rate-limited backlog)
 //! - Delivery: `deliver` (messages), `carbons`, `iq`, `presence`, `undeliverable` (retries and bounces)
 //! - Stored messages: `message_rules` (what to store), `message_store`, `replay` (delivery from storage),
 //!   `in_flight` (duplicate prevention), `pending_acks` (acks withheld until commit), `resend` (client resends)
@@ -96,6 +96,7 @@ mod stage;
 mod stanza_capture;
 mod stanza_content;
 mod suspended_sessions;
+mod throttled_stanzas;
 mod trace;
 mod trust;
 mod undeliverable;
@@ -182,6 +183,7 @@ pub use stanza_capture::{
     CaptureBatch, CapturedStanza, Direction, MAX_CAPTURED_BYTES, MAX_CAPTURED_STANZAS, StanzaCapture,
 };
 pub use stanza_content::{Content, ContentBarrier, StanzaView, replace_body, rewrite_texts, without_error_content};
+pub use throttled_stanzas::ThrottledStanzas;
 pub use trace::{
     GapCause, Step, Trace, TraceGap, TraceQuery, TraceSearch, TraceSearchResult, TraceSettings, TracedMessage,
     TracedStep, Tracer,

@@ -187,7 +187,7 @@ impl Router {
                     self.carbons.copy_error(self, session, &response);
                 }
                 if seq.is_none() && session.is_throttled() && session.inbox.is_closed() {
-                    return session.slow_stanzas.keep_final_bounce(response);
+                    return session.throttled.keep_bounce(response);
                 }
                 let delivery = session.pending_acks.bounce(seq, response);
                 self.forwarder.deliver_to_session(session, delivery);

@@ -31,6 +31,7 @@ use crate::{
     resend::ResendState,
     sequencer::ArchivePosition,
     slow_stanzas::SlowStanzas,
+    throttled_stanzas::ThrottledStanzas,
 };
 use presence::UNAVAILABLE;
 pub use rooms::{JoinState, JoinedRoom};
@@ -64,6 +65,8 @@ pub struct Session {
     pub(crate) resends: Mutex<ResendState>,
     /// Stanzas from the client that are being processed in the background.
     pub(crate) slow_stanzas: SlowStanzas,
+    /// Stanzas from the client that are waiting for a rate limit.
+    pub throttled: ThrottledStanzas,
     has_moved: AtomicBool,
     /// Per-device state, created lazily. See [`Session::device_state`].
     pub(crate) device: OnceLock<Box<dyn DeviceState>>,
@@ -193,6 +196,7 @@ impl Session {
             pending_acks: PendingAcks::default(),
             resends: Mutex::default(),
             slow_stanzas: SlowStanzas::default(),
+            throttled: ThrottledStanzas::default(),
             has_moved: AtomicBool::new(false),
             device: OnceLock::new(),
             stats: SessionStats::default(),

@@ -10,7 +10,6 @@
 use std::{
     future::{Future, poll_fn},
     hash::{DefaultHasher, Hash, Hasher},
-    mem,
     pin::pin,
     sync::{
         Arc,
@@ -24,7 +23,7 @@ use parking_lot::Mutex;
 use protocol::{Child, Jid, Kind, PresenceType, Stanza, stream::tree};
 use tokio::{sync::Notify, time::sleep};
 
-use crate::{AckGuard, AckMode, BoxFuture, MAX_INBOX_BYTES, Router, Session, pending_acks::StanzaNumber, resend};
+use crate::{AckGuard, BoxFuture, Router, Session, pending_acks::StanzaNumber, resend};
 
 /// Time for which a stanza may block later ones, provided that none is in the background yet. A healthy database
 /// responds sooner, so clients usually receive their responses in order.
@@ -47,8 +46,6 @@ pub(crate) struct SlowStanzas {
     is_grace_over: AtomicBool,
     /// See [`Session::is_throttled`].
     is_throttled: AtomicBool,
-    /// See [`Session::set_stream_backlog`].
-    has_stream_backlog: AtomicBool,
 }
 
 #[derive(Debug, Default)]
@@ -57,9 +54,6 @@ struct State {
     waiting: Vec<(u64, QueuedStanza)>,
     /// The most recently assigned sequence number.
     last_number: u64,
-    /// See [`Session::take_final_bounces`].
-    final_bounces: Vec<Stanza>,
-    final_bounce_bytes: usize,
 }
 
 /// The properties of a background stanza that determine its ordering and memory cost.
@@ -138,15 +132,6 @@ impl SlowStanzas {
         self.state.lock().waiting.iter().any(|(_, queued)| queued.is_presence())
     }
 
-    /// Keeps a bounce for [`Session::take_final_bounces`], unless those already kept would fill an inbox.
-    pub(crate) fn keep_final_bounce(&self, bounce: Stanza) {
-        let mut state = self.state.lock();
-        if state.final_bounce_bytes < MAX_INBOX_BYTES {
-            state.final_bounce_bytes += bounce.size();
-            state.final_bounces.push(bounce);
-        }
-    }
-
     /// Returns whether a new stanza must wait for one that is in the background.
     fn blocks(&self, queued: &QueuedStanza) -> bool {
         self.state.lock().must_wait(queued, u64::MAX)
@@ -212,27 +197,6 @@ impl Session {
     #[must_use]
     pub fn is_throttled(&self) -> bool {
         self.slow_stanzas.is_throttled.load(Ordering::Relaxed)
-    }
-
-    /// Records whether the stream has buffered throttled stanzas that the client cannot resend by resuming.
-    pub fn set_stream_backlog(&self, has_backlog: bool) {
-        self.slow_stanzas
-            .has_stream_backlog
-            .store(has_backlog, Ordering::Relaxed);
-    }
-
-    /// Returns whether closing the session would lose throttled stanzas. A client that can resume keeps its own copies.
-    pub(crate) fn is_sending_backlog(&self) -> bool {
-        let may_resume = self.stats.acks() == AckMode::Resumable && !self.inbox.is_ending();
-        let has_stream_backlog = self.slow_stanzas.has_stream_backlog.load(Ordering::Relaxed);
-        (has_stream_backlog || self.is_throttled() && !may_resume) && !self.inbox.is_closed()
-    }
-
-    /// Returns the bounces for throttled stanzas that were rejected after the inbox had closed. They are kept only for
-    /// clients without acks, which have no other way to learn of the loss.
-    #[must_use]
-    pub fn take_final_bounces(&self) -> Vec<Stanza> {
-        mem::take(&mut self.slow_stanzas.state.lock().final_bounces)
     }
 }
 

@@ -7,7 +7,10 @@ use protocol::Jid;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-use crate::{Session, SessionEntry, SessionTable, bind::BlockingSession, peers::frame::LongestSuspended};
+use crate::{
+    Session, SessionEntry, SessionTable, bind::BlockingSession, peers::frame::LongestSuspended,
+    throttled_stanzas::is_sending_backlog,
+};
 
 /// Time allowed for peers to respond. The login is blocked in the meantime.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
@@ -42,7 +45,7 @@ impl SessionTable {
 
     fn longest_suspended_local(&self, account: &str) -> Option<(Instant, Arc<Session>)> {
         let sessions = self.directory.sessions(account).into_iter();
-        let replaceable = sessions.filter(|session| !session.is_sending_backlog());
+        let replaceable = sessions.filter(|session| !is_sending_backlog(session));
         let suspended = replaceable.filter_map(|session| Some((session.stats.disconnected_at()?, session)));
         suspended.min_by_key(|(since, _)| *since)
     }

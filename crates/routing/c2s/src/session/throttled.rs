@@ -38,7 +38,7 @@ impl ConnectedStream {
     /// Tells the router whether replacing the session would lose postponed stanzas.
     pub(super) fn report_backlog(&self) {
         let has_backlog = self.postponed.is_throttled() && !self.may_resume();
-        self.bound.session.set_stream_backlog(has_backlog);
+        self.bound.session.throttled.set_buffered(has_backlog);
     }
 
     fn may_resume(&self) -> bool {
@@ -122,7 +122,7 @@ impl ConnectedStream {
         if session.inbox.is_closed() {
             let _ = timeout(SETTLE_TIMEOUT, session.stanzas_handled()).await;
         }
-        let mut bounces = session.take_final_bounces();
+        let mut bounces = session.throttled.take_bounces();
         let text = "the session ended while this stanza was waiting for a rate limit";
         let error = StanzaError::with_text(Condition::ResourceConstraint, text);
         while let Some(Event::Frame(frame)) = self.next_frame() {
