@@ -6,7 +6,7 @@ use nix::unistd::{Gid, Pid, Uid, User, getppid, setgid, setuid};
 use std::ffi::OsString;
 use std::os::unix::process::CommandExt as _;
 use std::path::Path;
-use std::process::Command;
+use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 /// Hidden subcommand through which [`command`] launches child processes.
@@ -57,14 +57,19 @@ impl Child {
     }
 
     /// Polls until `ready` returns `true`. Fails on timeout or if the process exits first.
-    pub fn wait_until(&mut self, mut ready: impl FnMut() -> bool) -> anyhow::Result<()> {
-        let deadline = Instant::now() + TIMEOUT;
+    pub fn wait_until(&mut self, ready: impl FnMut() -> bool) -> anyhow::Result<()> {
+        self.wait_within(TIMEOUT, ready)
+    }
+
+    /// Like [`Self::wait_until`], with an explicit timeout.
+    pub fn wait_within(&mut self, timeout: Duration, mut ready: impl FnMut() -> bool) -> anyhow::Result<()> {
+        let deadline = Instant::now() + timeout;
         while !ready() {
             if let Some(status) = self.process.try_wait()? {
                 bail!("process exited during startup: {status}");
             }
             if Instant::now() > deadline {
-                bail!("process not ready after {} s", TIMEOUT.as_secs());
+                bail!("process not ready after {} s", timeout.as_secs());
             }
             std::thread::sleep(Duration::from_millis(20));
         }
@@ -98,6 +103,22 @@ pub fn command(program: &Path, user: Option<&str>) -> anyhow::Result<Command> {
     }
     command.arg("--").arg(program);
     Ok(command)
+}
+
+/// Runs a command to completion and returns its standard output.
+///
+/// # Errors
+///
+/// Fails if the command does, with its output in the message.
+pub fn output(command: &mut Command) -> anyhow::Result<String> {
+    let result = command.stdout(Stdio::piped()).stderr(Stdio::piped()).output();
+    let output = result.with_context(|| format!("failed to start {command:?}"))?;
+    let text = String::from_utf8_lossy(&output.stdout).into_owned();
+    if !output.status.success() {
+        let errors = String::from_utf8_lossy(&output.stderr);
+        bail!("{command:?} failed: {}\n{text}{errors}", output.status);
+    }
+    Ok(text)
 }
 
 /// Execs `program` after arranging for it to exit with its parent. This is the child side of [`command`].

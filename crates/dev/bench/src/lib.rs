@@ -1,5 +1,6 @@
 //! Benchmarks that compare XMPP servers against a minimal-cost baseline.
 //!
+//! - [`mod@reference`][]: the main benchmark, which runs what a modern client does
 //! - [`relay`][]: the baseline, a null relay that only forwards stanzas
 //! - [`client`][]: the load generator, which works with any XMPP server
 //! - [`scenario`][]: workloads (logins, idle sessions, chat, rooms, file transfers)
@@ -20,9 +21,11 @@ mod machine;
 mod ports;
 mod postgres;
 pub mod process;
+pub mod reference;
 pub mod relay;
 pub mod report;
 pub mod scan;
 pub mod scenario;
 pub mod scram;
 pub mod wire;
+mod workload;

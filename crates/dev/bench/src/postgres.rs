@@ -7,10 +7,30 @@ use std::net::SocketAddr;
 use std::os::unix::fs::chown;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use std::time::Duration;
 use tempfile::TempDir;
 
 /// System user created by the PostgreSQL package. The server will not run as root.
 const USER: &str = "postgres";
+
+/// Selects the fields of [`Statement`].
+const STATISTICS: &str = r"
+SELECT calls, rows, (total_exec_time * 1000)::bigint, regexp_replace(query, '\s+', ' ', 'g')
+FROM pg_stat_statements JOIN pg_database ON pg_database.oid = dbid
+WHERE datname <> current_database()
+ORDER BY calls DESC, query";
+
+/// Totals for one SQL statement, as counted by PostgreSQL.
+#[derive(Debug)]
+pub(crate) struct Statement {
+    pub(crate) calls: u64,
+    /// Rows returned or changed.
+    pub(crate) rows: u64,
+    /// Wall time spent executing, which excludes planning.
+    pub(crate) execution_time: Duration,
+    /// The statement on one line, with placeholders for its constants.
+    pub(crate) text: String,
+}
 
 /// A PostgreSQL instance in a temporary directory.
 pub(crate) struct Postgres {
@@ -24,6 +44,20 @@ pub(crate) struct Postgres {
 impl Postgres {
     /// Initializes a data directory, starts the server and waits until it accepts connections.
     pub(crate) fn start() -> anyhow::Result<Self> {
+        Self::start_with(&[])
+    }
+
+    /// Like [`Self::start`], but counts every statement with `pg_stat_statements`.
+    pub(crate) fn start_with_statistics() -> anyhow::Result<Self> {
+        let postgres = Self::start_with(&[
+            "shared_preload_libraries=pg_stat_statements",
+            "pg_stat_statements.track_utility=on",
+        ])?;
+        postgres.execute(USER, "CREATE EXTENSION pg_stat_statements")?;
+        Ok(postgres)
+    }
+
+    fn start_with(settings: &[&str]) -> anyhow::Result<Self> {
         let bin_dir = find_bin_dir()?;
         let directory = tempfile::tempdir()?;
         change_owner(directory.path())?;
@@ -43,6 +77,7 @@ impl Postgres {
             .arg("-D")
             .arg(&data)
             .args(["-c", "listen_addresses=127.0.0.1"])
+            .args(settings.iter().flat_map(|setting| ["-c", setting]))
             .arg("-p")
             .arg(address.port().to_string())
             .arg("-k")
@@ -65,6 +100,10 @@ impl Postgres {
         self.child.pid()
     }
 
+    pub(crate) fn address(&self) -> SocketAddr {
+        self.address
+    }
+
     /// Returns the URL of the default database.
     pub(crate) fn url(&self) -> String {
         self.database_url(USER)
@@ -78,18 +117,47 @@ impl Postgres {
 
     /// Updates planner statistics for the default database without waiting for autovacuum.
     pub(crate) fn analyze(&self) -> anyhow::Result<()> {
-        self.run_client("vacuumdb", &["--quiet", "--analyze", USER])
+        self.run_client("vacuumdb", &["--quiet", "--analyze", USER]).map(drop)
     }
 
-    fn run_client(&self, program: &str, arguments: &[&str]) -> anyhow::Result<()> {
+    /// Discards the statement counts. Requires [`Self::start_with_statistics`].
+    pub(crate) fn reset_statistics(&self) -> anyhow::Result<()> {
+        self.execute(USER, "SELECT pg_stat_statements_reset()").map(drop)
+    }
+
+    /// Returns the statements that succeeded since the last reset, most frequent first.
+    ///
+    /// This covers every database except the default one, which these queries themselves use.
+    pub(crate) fn statistics(&self) -> anyhow::Result<Vec<Statement>> {
+        let parse = |line: &str| {
+            let mut fields = line.splitn(4, '|');
+            Some(Statement {
+                calls: fields.next()?.parse().ok()?,
+                rows: fields.next()?.parse().ok()?,
+                execution_time: Duration::from_micros(fields.next()?.parse().ok()?),
+                text: fields.next()?.to_owned(),
+            })
+        };
+        let output = self.execute(USER, STATISTICS)?;
+        let statements = output
+            .lines()
+            .map(|line| parse(line).with_context(|| format!("unexpected row from pg_stat_statements: {line}")));
+        statements.collect()
+    }
+
+    /// Runs SQL in `database`, and returns one line per row with `|` between the columns.
+    pub(crate) fn execute(&self, database: &str, sql: &str) -> anyhow::Result<String> {
+        let arguments = ["--no-psqlrc", "--no-align", "--tuples-only", "--command", sql, database];
+        self.run_client("psql", &arguments)
+    }
+
+    fn run_client(&self, program: &str, arguments: &[&str]) -> anyhow::Result<String> {
         let mut client = command(&self.bin_dir, program, self.directory.path())?;
         client
             .args(["-h", "127.0.0.1", "-U", USER, "-p"])
             .arg(self.address.port().to_string())
             .args(arguments);
-        let status = client.status()?;
-        ensure!(status.success(), "{program} failed: {status}");
-        Ok(())
+        child::output(&mut client)
     }
 
     fn database_url(&self, name: &str) -> String {

@@ -86,21 +86,19 @@ pub fn attribute<'a>(element: &'a [u8], name: &[u8]) -> Option<&'a [u8]> {
     }
 }
 
+/// Returns `bytes` from the start tag of the first element called `name` onward.
+#[must_use]
+pub fn element<'a>(bytes: &'a [u8], name: &[u8]) -> Option<&'a [u8]> {
+    let mut tags = memchr::memchr_iter(b'<', bytes).map(|start| &bytes[start..]);
+    tags.find(|tag| tag[1..].starts_with(name) && matches!(tag.get(1 + name.len()), Some(b'>' | b' ' | b'/')))
+}
+
 /// Returns the raw text content of the first element called `name`.
 #[must_use]
 pub fn text<'a>(bytes: &'a [u8], name: &[u8]) -> Option<&'a [u8]> {
-    let mut from = 0;
-    loop {
-        let start = from + memmem::find(&bytes[from..], name)? + name.len();
-        let is_tag_start = start > name.len() && bytes[start - name.len() - 1] == b'<';
-        from = start;
-        if !is_tag_start || !matches!(bytes.get(start), Some(b'>' | b' ')) {
-            continue;
-        }
-        let body = start + memchr(b'>', &bytes[start..])? + 1;
-        let end = body + memchr(b'<', &bytes[body..])?;
-        return Some(&bytes[body..end]);
-    }
+    let element = element(bytes, name)?;
+    let content = &element[memchr(b'>', element)? + 1..];
+    Some(&content[..memchr(b'<', content)?])
 }
 
 /// Returns whether `bytes` contains `needle`.

@@ -22,6 +22,19 @@ pub trait SessionHandler {
     /// Called when a session reaches its goal.
     fn on_ready(&mut self, account: usize, sessions: &mut Sessions, out: &mut Writers);
 
+    /// Called for each stanza that `account` receives once it is ready. By default, this answers IQ requests with an
+    /// empty result and calls the method for the stanza's kind.
+    fn on_stanza(&mut self, account: usize, stanza: &[u8], sessions: &mut Sessions, out: &mut Writers) {
+        match stanza.get(1) {
+            Some(b'm') => self.on_message(account, stanza, sessions, out),
+            Some(b'p') => self.on_presence(account, stanza),
+            _ => {
+                sessions.respond(account, stanza, out);
+                self.on_iq(account, stanza);
+            }
+        }
+    }
+
     /// Called for each message that `account` receives.
     fn on_message(&mut self, _account: usize, _stanza: &[u8], _sessions: &mut Sessions, _out: &mut Writers) {}
 
@@ -122,7 +135,8 @@ impl<'a, T: SessionHandler> Fleet<'a, T> {
             self.bind_latencies.record_time(latency);
         }
         if item.starts_with(b"<enabled") {
-            self.sessions.enable_acks(slot);
+            // A session that is not ready yet has just sent its presence and roster request.
+            self.sessions.enable_acks(slot, if step == Step::Ready { 0 } else { 2 });
         }
         self.handle_step(slot, step, out)
     }
@@ -196,12 +210,7 @@ impl<T: SessionHandler> Handler for Fleet<'_, T> {
         // The first letter of the element name distinguishes `message`, `presence`, `iq` and `stream:error`.
         match item.get(1) {
             _ if acknowledged => self.handler.on_ack(account, &mut self.sessions, out),
-            Some(b'm') => self.handler.on_message(account, item, &mut self.sessions, out),
-            Some(b'p') => self.handler.on_presence(account, item),
-            Some(b'i') => {
-                self.sessions.respond(account, item, out);
-                self.handler.on_iq(account, item);
-            }
+            Some(b'm' | b'p' | b'i') => self.handler.on_stanza(account, item, &mut self.sessions, out),
             Some(b's') => self.failures.add(format!(
                 "account {account} got an error from the server: {}",
                 String::from_utf8_lossy(item)

@@ -16,6 +16,8 @@ pub enum Goal {
     Register,
     /// Authenticate and bind a resource.
     Bind,
+    /// Bind and enable resumable stream management (XEP-0198), leaving everything else to the scenario.
+    Managed,
     /// Bind, request the roster, and send available presence.
     Available {
         /// Enable stream management (XEP-0198).
@@ -152,6 +154,7 @@ impl Session {
                 self.handle_success(&expected, item, target, outbox)
             }
             Stage::BindResponse if is_response(item, b"bind") => self.handle_bind_response(item, target, outbox),
+            Stage::Enabled if item.starts_with(b"<enabled") && self.goal == Goal::Managed => Step::Ready,
             Stage::Enabled if item.starts_with(b"<enabled") => self.send_presence(outbox),
             Stage::RosterResponse if is_response(item, b"roster") => Step::Ready,
             stage => {
@@ -283,7 +286,7 @@ impl Session {
             return self.fail(iq);
         }
         self.bind_latency = self.bind_started.map(|started| started.elapsed());
-        if target.accounts.multi_device_accounts.is_some() {
+        if target.accounts.multi_device_accounts.is_some() && matches!(self.goal, Goal::Available { .. }) {
             // Multi-device mode. Enable carbons before stream management, so that this IQ does not affect the ack
             // counters.
             outbox.extend_from_slice(b"<iq type='set' id='carbons'><enable xmlns='urn:xmpp:carbons:2'/></iq>");
@@ -294,6 +297,11 @@ impl Session {
             } => {
                 self.stage = Stage::Enabled;
                 outbox.extend_from_slice(b"<enable xmlns='urn:xmpp:sm:3'/>");
+                Step::Wait
+            }
+            Goal::Managed => {
+                self.stage = Stage::Enabled;
+                outbox.extend_from_slice(b"<enable xmlns='urn:xmpp:sm:3' resume='true'/>");
                 Step::Wait
             }
             Goal::Available { .. } => self.send_presence(outbox),

@@ -21,6 +21,14 @@ struct Acks {
     since_last_request: u32,
 }
 
+impl Acks {
+    fn write_ack(self, outbox: &mut Vec<u8>) {
+        outbox.extend_from_slice(b"<a xmlns='urn:xmpp:sm:3' h='");
+        outbox.extend_from_slice(self.handled.to_string().as_bytes());
+        outbox.extend_from_slice(b"'/>");
+    }
+}
+
 /// All open sessions, addressable by connection slot or by account.
 #[derive(Debug)]
 pub struct Sessions {
@@ -65,6 +73,11 @@ impl Sessions {
         true
     }
 
+    /// Like [`Self::send`], for a stanza that is already rendered.
+    pub fn send_text(&mut self, account: usize, stanza: &str, out: &mut Writers) -> bool {
+        self.send(account, out, |outbox| outbox.extend_from_slice(stanza.as_bytes()))
+    }
+
     /// Returns the number of unacked stanzas sent by `account`, or 0 if stream management is disabled.
     #[must_use]
     pub fn unacknowledged(&self, account: usize) -> u32 {
@@ -99,11 +112,14 @@ impl Sessions {
         });
     }
 
-    /// Sends the closing stream tag for `account`.
+    /// Sends the closing stream tag for `account`, after a final ack so that the server has nothing to redeliver.
     pub fn close(&mut self, account: usize, out: &mut Writers) {
         let slot = self.slots[account];
         if let Some(session) = self.get(slot) {
             session.is_closing = true;
+            if self.acks[slot].is_enabled {
+                self.acks[slot].write_ack(out.outbox(slot));
+            }
             out.outbox(slot).extend_from_slice(b"</stream:stream>");
         }
     }
@@ -128,11 +144,11 @@ impl Sessions {
         Some(session)
     }
 
-    /// Starts the stream management counters, accounting for the presence and roster request that were just sent.
-    pub(super) fn enable_acks(&mut self, slot: usize) {
+    /// Starts the stream management counters, given the number of stanzas that were sent since `<enable/>`.
+    pub(super) fn enable_acks(&mut self, slot: usize, sent: u32) {
         self.acks[slot] = Acks {
             is_enabled: true,
-            sent: 2,
+            sent,
             ..Acks::default()
         };
     }
@@ -148,12 +164,7 @@ impl Sessions {
         // The first letter of the element name distinguishes stanzas, ack requests (`<r/>`) and acks (`<a/>`).
         match item.get(1) {
             Some(b'm' | b'i' | b'p') => acks.handled = acks.handled.wrapping_add(1),
-            Some(b'r') => {
-                let outbox = out.outbox(slot);
-                outbox.extend_from_slice(b"<a xmlns='urn:xmpp:sm:3' h='");
-                outbox.extend_from_slice(acks.handled.to_string().as_bytes());
-                outbox.extend_from_slice(b"'/>");
-            }
+            Some(b'r') => acks.write_ack(out.outbox(slot)),
             Some(b'a') => {
                 let h = scan::attribute(item, b"h").and_then(parse_number);
                 if let Some(h) = h {

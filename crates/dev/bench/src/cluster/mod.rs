@@ -7,7 +7,7 @@ mod directory;
 mod failover;
 mod growth;
 mod herd;
-mod nodes;
+pub(crate) mod nodes;
 mod raft_log;
 mod watch;
 

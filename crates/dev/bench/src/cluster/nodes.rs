@@ -5,6 +5,7 @@ use crate::client::{Security, Target};
 use crate::hearth::{ControlClient, ServerSetup, target};
 use crate::process::ServerProcesses;
 use anyhow::bail;
+use std::net::SocketAddr;
 use std::path::Path;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
@@ -17,7 +18,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const SECURITY: Security = Security::Direct;
 
 /// A set of configured nodes that are started on demand.
-pub(super) struct Deployment {
+pub(crate) struct Deployment {
     running: Option<RunningNodes>,
     setups: Rc<[ServerSetup]>,
     database: String,
@@ -27,15 +28,20 @@ impl Deployment {
     /// Configures `count` nodes on an empty database and imports the given number of accounts.
     pub(super) fn build(program: &Path, count: usize, database: &str, accounts: usize) -> anyhow::Result<Self> {
         let setup = |number| ServerSetup::build(program, &format!("n{number}"), Some(database));
-        let setups = (1..=count).map(setup).collect::<anyhow::Result<Rc<[_]>>>()?;
+        let setups = (1..=count).map(setup).collect::<anyhow::Result<Vec<_>>>()?;
         if let Some(first) = setups.first() {
             first.init_database(accounts)?;
         }
-        Ok(Self {
+        Ok(Self::new(setups, database.to_owned()))
+    }
+
+    /// Groups stopped nodes that are configured for the same, initialized `database`.
+    pub(crate) fn new(setups: Vec<ServerSetup>, database: String) -> Self {
+        Self {
             running: None,
-            setups,
-            database: database.to_owned(),
-        })
+            setups: setups.into(),
+            database,
+        }
     }
 
     /// Returns the first node's setup, for running CLI commands.
@@ -66,7 +72,7 @@ impl Deployment {
     }
 
     /// Like `running`, but transfers ownership of the processes to the caller.
-    pub(super) fn take_running(&mut self) -> anyhow::Result<RunningNodes> {
+    pub(crate) fn take_running(&mut self) -> anyhow::Result<RunningNodes> {
         match self.running.take() {
             Some(running) => Ok(running),
             None => self.start(),
@@ -101,12 +107,21 @@ impl Deployment {
 }
 
 /// Node processes, which are terminated on drop.
-pub(super) struct RunningNodes {
+pub(crate) struct RunningNodes {
     setups: Rc<[ServerSetup]>,
     children: Vec<Child>,
 }
 
 impl RunningNodes {
+    pub(crate) fn setups(&self) -> &[ServerSetup] {
+        &self.setups
+    }
+
+    /// Returns each node's client listener for `security`.
+    pub(crate) fn addresses(&self, security: Security) -> Vec<SocketAddr> {
+        self.setups.iter().map(|setup| setup.address(security)).collect()
+    }
+
     /// Returns a target that spreads clients round-robin across the given nodes.
     pub(super) fn target_for_nodes(&self, indices: &[usize]) -> Target {
         self.target_with_security(indices, SECURITY)
@@ -119,7 +134,7 @@ impl RunningNodes {
     }
 
     /// Returns a handle for measuring the combined resource usage of all nodes.
-    pub(super) fn processes(&self) -> ServerProcesses {
+    pub(crate) fn processes(&self) -> ServerProcesses {
         ServerProcesses {
             pids: self.children.iter().map(Child::pid).collect(),
             database: None,

@@ -7,6 +7,7 @@ mod run;
 use crate::archive::ArchiveArgs;
 use crate::cluster::{ClusterArgs, GrowthArgs};
 use crate::compare::CompareArgs;
+use crate::reference::ReferenceArgs;
 use clap::{Parser, Subcommand};
 
 /// XMPP server benchmarks.
@@ -19,6 +20,8 @@ pub struct Command {
 
 #[derive(Debug, Subcommand)]
 enum Subcommands {
+    /// Measure what a modern client's reconnects and messages cost, on SQLite and on a PostgreSQL cluster.
+    Reference(ReferenceArgs),
     /// Run the null relay, a minimal server that only forwards stanzas and serves as the baseline.
     Relay(relay::RelayArgs),
     /// Run a load scenario against one server and print the results.
@@ -39,6 +42,7 @@ impl Command {
     /// Runs the selected subcommand.
     pub fn execute(self) -> anyhow::Result<()> {
         match self.command {
+            Subcommands::Reference(reference) => reference.execute(),
             Subcommands::Relay(relay) => relay.execute(),
             Subcommands::Run(run) => run.execute(),
             Subcommands::Compare(compare) => compare.execute(),

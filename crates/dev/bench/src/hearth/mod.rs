@@ -94,6 +94,11 @@ impl ServerSetup {
         Ok(())
     }
 
+    /// Adds a `name = value` line to the properties, effective at the next start.
+    pub(crate) fn add_property(&self, assignment: &str) -> anyhow::Result<()> {
+        self.patch_config("[properties]\n", &format!("[properties]\n{assignment}\n"))
+    }
+
     /// Replaces `before` with `after` in the configuration file. Fails if nothing changes.
     fn patch_config(&self, before: &str, after: &str) -> anyhow::Result<()> {
         let text = std::fs::read_to_string(&self.configuration)?;
@@ -107,6 +112,18 @@ impl ServerSetup {
         let status = self.command(&args.join(" "))?.status()?;
         ensure!(status.success(), "`hearth {}` failed: {status}", args.join(" "));
         Ok(())
+    }
+
+    /// Imports accounts and their data from an XEP-0227 document.
+    pub(crate) fn import_accounts(&self, file: &Path) -> anyhow::Result<()> {
+        child::output(self.command("account import")?.arg(file)).map(drop)
+    }
+
+    /// Returns the binary's version, without the program name.
+    pub(crate) fn version(&self) -> anyhow::Result<String> {
+        let output = child::output(&mut self.command("--version")?)?;
+        let line = output.lines().next().unwrap_or_default();
+        Ok(line.trim_start_matches("hearth ").to_owned())
     }
 
     /// Returns the URL of the node's default SQLite database.

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 /// Resource counters captured at the start of a measurement.
 #[derive(Debug)]
-pub(super) struct Meter<'a> {
+pub(crate) struct Meter<'a> {
     server: &'a ServerProcesses,
     cpu: Vec<Duration>,
     database_cpu: Option<Duration>,
@@ -16,7 +16,7 @@ pub(super) struct Meter<'a> {
 }
 
 impl<'a> Meter<'a> {
-    pub(super) fn start(server: &'a ServerProcesses) -> anyhow::Result<Self> {
+    pub(crate) fn start(server: &'a ServerProcesses) -> anyhow::Result<Self> {
         Ok(Self {
             server,
             cpu: server.cpu_per_process()?,
@@ -28,7 +28,7 @@ impl<'a> Meter<'a> {
     }
 
     /// Returns a report with only the elapsed time and resource usage filled in.
-    pub(super) fn stop(&self) -> anyhow::Result<Report> {
+    pub(crate) fn stop(&self) -> anyhow::Result<Report> {
         let elapsed = self.started.elapsed();
         let per_process = self.server.cpu_per_process()?.into_iter().zip(&self.cpu);
         let per_process: Vec<Duration> = per_process.map(|(after, before)| after - *before).collect();

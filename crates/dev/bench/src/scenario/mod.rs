@@ -5,7 +5,7 @@ pub mod files;
 pub mod idle;
 pub mod login;
 mod login_cycles;
-mod meter;
+pub(crate) mod meter;
 pub mod room;
 mod send_timer;
 

@@ -46,11 +46,45 @@ impl Password {
         )
     }
 
+    /// Returns the SCRAM-SHA-256 credentials, for provisioning a real server.
+    pub(crate) fn sha256_keys(&self) -> StoredKeys {
+        StoredKeys {
+            salt: SALT,
+            iterations: ITERATIONS,
+            stored_key: self.sha256.stored_key.clone(),
+            server_key: self.sha256.server_key.clone(),
+        }
+    }
+
     fn keys(&self, hash: Hash) -> &Keys {
         match hash {
             Hash::Sha1 => &self.sha1,
             Hash::Sha256 => &self.sha256,
         }
+    }
+}
+
+/// What a server stores for SCRAM-SHA-256 (RFC 5802 §3).
+#[derive(Debug)]
+pub(crate) struct StoredKeys {
+    pub(crate) salt: &'static [u8],
+    pub(crate) iterations: u32,
+    pub(crate) stored_key: Vec<u8>,
+    pub(crate) server_key: Vec<u8>,
+}
+
+impl StoredKeys {
+    /// Renders the keys as ejabberd writes them in the `password` attribute of an XEP-0227 export.
+    pub(crate) fn to_ejabberd(&self) -> String {
+        // ejabberd stores the keys in Base64, and encodes them again when it exports them.
+        let twice = |bytes: &[u8]| encode(encode(bytes).as_bytes());
+        format!(
+            "scram:sha256,{},{},{},{}",
+            twice(&self.stored_key),
+            twice(&self.server_key),
+            twice(self.salt),
+            self.iterations
+        )
     }
 }
 

@@ -5,6 +5,7 @@
 mod archive;
 mod cluster;
 mod compare;
+mod reference;
 mod services;
 mod smoke;
 mod support;
