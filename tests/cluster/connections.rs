@@ -1,4 +1,4 @@
-//! Connection usage and statements per login and message, measured against PostgreSQL with its default limits.
+//! Connection usage and statements per login, measured against PostgreSQL with its default limits.
 
 use anyhow::{Result, ensure};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
@@ -8,7 +8,6 @@ use tokio::task::block_in_place;
 
 use crate::{
     TIMEOUT,
-    acked_messages::AckClient,
     fleet::Fleet,
     tokens,
     user::{TestUser, all_exchange_messages, make_contacts},
@@ -119,48 +118,6 @@ async fn pgbouncer_session_pooling_keeps_prepared_statements() -> Result<()> {
 fn log_statements(database: &Server) -> Result<()> {
     database.query("ALTER SYSTEM SET log_statement = 'all'")?;
     database.query("SELECT pg_reload_conf()").map(drop)
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn message_runs_no_statement_besides_its_writes() -> Result<()> {
-    const MESSAGES: usize = 500;
-    let (database, url) = start_postgres(-1)?;
-    let mut fleet = Fleet::prepare_on(&url, 2)?;
-    let names = ["romeo", "juliet"];
-    fleet.bootstrap(&names).await?;
-    let (mut users, jids) = fleet.log_in_contacts(&names).await?;
-    all_exchange_messages(&mut users).await?;
-    let mut romeo = AckClient::enable(users.remove(0)).await?.user;
-    log_statements(&database)?;
-    tokio::time::sleep(FLUSH_DELAY).await;
-
-    let before = database.log().len();
-    for number in 1..=MESSAGES {
-        // The ID makes the message eligible for deduplication, and waiting for its ack prevents batching.
-        let id = number.to_string();
-        let to = &jids[1];
-        let message = format!("<message to='{to}' type='chat' id='{id}'><body>hi</body></message>");
-        romeo.send(message + "<r xmlns='urn:xmpp:sm:3'/>").await;
-        romeo.expect("the ack", TIMEOUT, |it| it.get("h") == Some(&id)).await?;
-    }
-    let log = database.log().split_off(before);
-    let (writes, others): (Vec<_>, Vec<_>) = foreground_statements(&log)
-        .into_iter()
-        .partition(|line| line.contains("INSERT INTO message_log (") || line.contains("WITH gone AS"));
-    println!(
-        "{MESSAGES} messages: {} writes, {} other statements",
-        writes.len(),
-        others.len()
-    );
-
-    // One insert on each account's node, and at most one delivery mark.
-    ensure!(
-        (MESSAGES..=3 * MESSAGES).contains(&writes.len()),
-        "unexpected number of writes"
-    );
-    // This allows for periodic work, but not for one more statement per message.
-    ensure!(others.len() < MESSAGES, "{:#?}", &others[..20]);
-    fleet.finish()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

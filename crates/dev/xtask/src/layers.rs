@@ -18,7 +18,16 @@ use crate::metadata::{Crate, Metadata};
 const LAYOUT: [(&str, &[&[&str]]); 9] = [
     (
         "dev",
-        &[&["bench", "fuzz", "sim", "simulator", "testkit", "testkit_ops", "xtask"]],
+        &[&[
+            "bench",
+            "budgets",
+            "fuzz",
+            "sim",
+            "simulator",
+            "testkit",
+            "testkit_ops",
+            "xtask",
+        ]],
     ),
     ("server", &[&["hearth"], &["assembly"]]),
     (

@@ -68,6 +68,7 @@ pub(super) const CORE_TESTS: &[&str] = &[
     "tests::cluster kill::three_nodes_survive_loss_of_any_on_postgresql",
     "tests::console cluster::enabling_clustering_updates_peer_consoles_live",
     "simulator::seeds seed_replays_exactly",
+    "budgets::budgets costs_match_snapshot",
     "tests::kill acked_messages_survive_kill_on_postgresql",
     "tests::clients slixmpp::multiple_devices_per_user",
 ];
