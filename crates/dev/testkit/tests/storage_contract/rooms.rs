@@ -31,6 +31,7 @@ on_every_database!(
     occupants_are_removed_with_account_host_or_room,
     visits_track_joins_and_leaves,
     rejoin_closes_unterminated_visit,
+    batched_visits_equal_individual_ones,
     concurrent_room_deletion_and_visit_recording_do_not_deadlock,
     deleting_account_removes_affiliations_and_hats,
     deleting_host_removes_its_rooms_and_affiliations_elsewhere,
@@ -794,6 +795,61 @@ async fn rejoin_closes_unterminated_visit(fx: Fixture) {
     let times: Vec<_> = visits.iter().map(|visit| (visit.joined_at, visit.left_at)).collect();
     let at = |n| storage::time(at(n));
     assert_eq!(times, [(at(3), Some(at(4))), (at(1), Some(at(1)))]);
+}
+
+/// Gives each sequence of five joins and leaves its own nickname. The first step is stored before the batch.
+async fn batched_visits_equal_individual_ones(fx: Fixture) {
+    const STEPS: u32 = 5;
+    let rooms = fx.storage.rooms();
+    let visitor = |sequence: u32| RoomVisitor {
+        jid: format!("{}@capulet.example", sequence % 3),
+        nick: format!("\"ü\\{sequence}"),
+    };
+    let changes = |room, step: u32| {
+        (0..1 << STEPS).map(move |sequence: u32| OccupancyChange {
+            room,
+            at: storage::time(START + i64::from(step) * SECOND),
+            event: match sequence >> step & 1 {
+                1 => OccupancyEvent::Joined(visitor(sequence)),
+                _ => OccupancyEvent::Left(visitor(sequence)),
+            },
+        })
+    };
+    let individual = create_room(&fx, "individual").await;
+    let batched = create_room(&fx, "batched").await;
+    let with_snapshot = create_room(&fx, "with-snapshot").await;
+    let deleted = RoomId::new(with_snapshot.get() + 1000);
+
+    for change in (0..STEPS).flat_map(|step| changes(individual, step)) {
+        rooms.record_visits(&[change]).await.unwrap();
+    }
+    let first: Vec<_> = changes(batched, 0).collect();
+    rooms.record_visits(&first).await.unwrap();
+    let mut batch = vec![OccupancyChange {
+        room: with_snapshot,
+        at: storage::time(START),
+        event: OccupancyEvent::Present((1..1 << STEPS).step_by(2).map(visitor).collect()),
+    }];
+    for step in 1..STEPS {
+        batch.extend(
+            [deleted, with_snapshot, batched]
+                .into_iter()
+                .flat_map(|room| changes(room, step)),
+        );
+    }
+    rooms.record_visits(&batch).await.unwrap();
+
+    let visits = async |name| {
+        let visits = rooms.visits(fx.host, name, &VisitFilter::default(), 1000).await;
+        let visits = visits.unwrap().into_iter();
+        visits
+            .map(|visit| (visit.visitor, visit.joined_at, visit.left_at))
+            .collect::<Vec<_>>()
+    };
+    let expected = visits("individual").await;
+    assert_eq!(expected.len(), (STEPS << (STEPS - 1)) as usize, "one visit per join");
+    assert_eq!(visits("batched").await, expected);
+    assert_eq!(visits("with-snapshot").await, expected);
 }
 
 /// Both operations update the same users' visits, and must not deadlock.

@@ -7,7 +7,7 @@
 //! - `groups`, `administrators`, `bookmarks`: affiliations and bookmarks derived from group membership
 //! - `registrations`: local accounts' registrations with external rooms
 //! - `occupants`: occupant state that survives the loss of the room's node
-//! - `visits`: join and leave history
+//! - `visits`, `visit_batch`: join and leave history
 //! - `search`: room search for administrators
 //! - `removal`: room destruction, and cleanup after account or host deletion
 
@@ -22,6 +22,7 @@ mod registrations;
 mod removal;
 mod search;
 mod services;
+mod visit_batch;
 mod visits;
 mod webhooks;
 

@@ -9,9 +9,10 @@ use std::{collections::HashMap, time::Duration};
 
 use jiff::Timestamp;
 
+use super::visit_batch::VisitBatch;
 use super::{RoomId, RoomService, Rooms};
 use crate::db::{Row, Sql, Transaction, args};
-use crate::{Cutoff, HostId, StorageError};
+use crate::{Cutoff, DatabaseKind, HostId, StorageError};
 
 /// Number of visits deleted or moved per batch.
 const BATCH_SIZE: i64 = 1000;
@@ -89,27 +90,52 @@ impl Rooms {
     /// are treated as ended.
     pub const VISIT_INTERVAL: Duration = Duration::from_secs(300);
 
-    /// Records occupancy changes in a single transaction, skipping rooms that have been deleted.
+    /// Records occupancy changes in order, skipping rooms that have been deleted.
+    ///
+    /// # Errors
+    /// Fails if the database is unavailable. The changes of some rooms may have been recorded.
     #[crate::boxed]
     pub async fn record_visits(&self, changes: &[OccupancyChange]) -> Result<(), StorageError> {
+        // Lock rooms in a consistent order to avoid deadlocks.
+        let mut changes: Vec<_> = changes.iter().collect();
+        changes.sort_by_key(|change| change.room);
+
+        let mut batch = VisitBatch::default();
+        let mut unbatched = Vec::new();
+        for room_changes in changes.chunk_by(|a, b| a.room == b.room) {
+            let is_batched = self.db.kind() == DatabaseKind::Postgres && batch.try_add(room_changes);
+            if !is_batched {
+                unbatched.push(room_changes);
+            }
+        }
+        batch.write(&self.db).await?;
+        self.record_individually(&unbatched).await
+    }
+
+    /// Applies changes one at a time, in a single transaction. Each element of `rooms` holds the changes of one room.
+    async fn record_individually(&self, rooms: &[&[&OccupancyChange]]) -> Result<(), StorageError> {
         // Destroyed rooms must match, since a room's final changes arrive after its destruction.
         const LOCK: Sql = Sql::per_dialect(
             "SELECT id FROM rooms WHERE id = ?",
             "SELECT id FROM rooms WHERE id = ? FOR KEY SHARE",
             "SELECT id FROM rooms WHERE id = ? LOCK IN SHARE MODE",
         );
-        // Lock rooms in a consistent order to avoid deadlocks.
-        let mut changes: Vec<_> = changes.iter().collect();
-        changes.sort_by_key(|change| change.room.get());
+        if rooms.is_empty() {
+            return Ok(());
+        }
+
         let mut tx = self.db.begin().await?;
-        for OccupancyChange { room, at, event } in changes {
+        for changes in rooms {
+            let room = changes[0].room;
             if tx.row(LOCK, args![room.get()]).await?.is_none() {
                 continue;
             }
-            match event {
-                OccupancyEvent::Joined(visitor) => record_join(&mut tx, *room, *at, visitor).await?,
-                OccupancyEvent::Left(visitor) => record_leave(&mut tx, *room, *at, visitor).await?,
-                OccupancyEvent::Present(visitors) => confirm_present(&mut tx, *room, *at, visitors).await?,
+            for OccupancyChange { at, event, .. } in changes.iter().copied() {
+                match event {
+                    OccupancyEvent::Joined(visitor) => record_join(&mut tx, room, *at, visitor).await?,
+                    OccupancyEvent::Left(visitor) => record_leave(&mut tx, room, *at, visitor).await?,
+                    OccupancyEvent::Present(visitors) => confirm_present(&mut tx, room, *at, visitors).await?,
+                }
             }
         }
         tx.commit().await
