@@ -469,8 +469,10 @@ impl Room {
             claim,
             events,
             state,
+            visits,
             ..
         } = *self;
+        cx.spawn(visits.flush());
         // Queued requests are dropped and must be resent, so notify every node, not only those that the room has heard
         // from.
         drop(events);

@@ -1,16 +1,17 @@
 //! The visit log, which shows server administrators who was in a room and when.
 //!
 //! The node that runs a room records joins, leaves and periodic snapshots of the occupants. Writes run in the
-//! background, batched across rooms.
+//! background, batched across rooms, at most once per [`WRITE_DELAY`]. A room that stops flushes its changes, so that
+//! they do not arrive long after its next owner's.
 
 use std::{sync::Arc, time::Duration};
 
 use base::limits::{Batcher, Batches, Bound, Limit, Unit};
 use router::Context;
-use storage::{OccupancyChange, OccupancyEvent, RoomId, RoomVisitor, StorageError};
+use storage::{OccupancyChange, OccupancyEvent, RoomId, RoomVisitor, Rooms, StorageError};
 use tokio::{
-    sync::watch,
-    time::{Instant, sleep},
+    sync::{Notify, watch},
+    time::{Instant, sleep, timeout},
 };
 
 use crate::occupants::{Occupant, Occupants};
@@ -21,8 +22,8 @@ const MAX_QUEUED_BYTES: usize = 4 << 20;
 const CHANGE_BYTES: usize = 400;
 /// Maximum number of changes per transaction.
 const BATCH_SIZE: usize = 100;
-/// Delay between writes, during which changes accumulate into the next batch.
-const WRITE_INTERVAL: Duration = Duration::from_millis(100);
+/// Time for which changes accumulate before a write. A reconnecting client leaves and joins all its rooms within it.
+const WRITE_DELAY: Duration = Duration::from_secs(1);
 /// Backoff after a failed write.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
@@ -36,7 +37,11 @@ pub(crate) const VISIT_WRITE_QUEUE: Limit = Limit {
 
 /// Write queue for all rooms on this node. Clones share the same queue.
 #[derive(Clone)]
-pub(crate) struct VisitLog(Batcher<QueuedChange>);
+pub(crate) struct VisitLog {
+    queue: Batcher<QueuedChange>,
+    /// Cuts the writer's delay short.
+    flush: Arc<Notify>,
+}
 
 /// A queued change, with a receiver whose drop signals completion to the room.
 type QueuedChange = (OccupancyChange, watch::Receiver<()>);
@@ -73,7 +78,7 @@ impl VisitTracker {
             changes.push(OccupancyEvent::Present(
                 occupants.iter().map(|occupant| visitor(occupant)).collect(),
             ));
-            self.next_snapshot = now + storage::Rooms::VISIT_INTERVAL;
+            self.next_snapshot = now + Rooms::VISIT_INTERVAL;
         }
         self.last_occupants = Some(occupants.clone());
 
@@ -82,13 +87,17 @@ impl VisitTracker {
         let mut writer = None;
         for event in changes {
             let bytes = CHANGE_BYTES + event_size(&event);
-            writer = writer.or(self.log.0.add(
+            writer = writer.or(self.log.queue.add(
                 (OccupancyChange { room, at, event }, self.pending_writes.subscribe()),
                 bytes,
             ));
         }
         if let Some(batches) = writer {
-            cx.spawn(write(batches, cx.clone()));
+            tokio::spawn(write(
+                batches,
+                cx.storage().rooms().clone(),
+                Arc::clone(&self.log.flush),
+            ));
         }
     }
 
@@ -98,7 +107,17 @@ impl VisitTracker {
         if self.last_occupants.is_some() {
             self.update(cx, room, &Arc::default());
         }
-        let Self { pending_writes, .. } = std::mem::replace(self, Self::new(&self.log));
+        std::mem::replace(self, Self::new(&self.log)).flush()
+    }
+
+    /// Has the room's queued changes written without further delay. The returned future resolves once they are.
+    pub(crate) fn flush(self) -> impl Future<Output = ()> {
+        let Self {
+            log, pending_writes, ..
+        } = self;
+        if !pending_writes.is_closed() {
+            log.flush.notify_one();
+        }
         async move { pending_writes.closed().await }
     }
 
@@ -110,28 +129,31 @@ impl VisitTracker {
 
 impl Default for VisitLog {
     fn default() -> Self {
-        Self(Batcher::new(&VISIT_WRITE_QUEUE, MAX_QUEUED_BYTES))
+        Self {
+            queue: Batcher::new(&VISIT_WRITE_QUEUE, MAX_QUEUED_BYTES),
+            flush: Arc::default(),
+        }
     }
 }
 
-async fn write(mut batches: Batches<QueuedChange>, cx: Context) {
-    while let Some(batch) = batches.next() {
+async fn write(mut batches: Batches<QueuedChange>, rooms: Rooms, flush: Arc<Notify>) {
+    loop {
+        let _ = timeout(WRITE_DELAY, flush.notified()).await;
+        let Some(batch) = batches.next() else { return };
         let (changes, receivers): (Vec<_>, Vec<_>) = batch.into_iter().unzip();
-        let stored = store(&cx, &changes).await;
+        let stored = store(&rooms, &changes).await;
         drop(receivers);
         if let Err(error) = stored {
             tracing::warn!(target: "muc", %error, "failed to store room visits");
             sleep(RETRY_DELAY).await;
-        } else if !batches.is_empty() {
-            sleep(WRITE_INTERVAL).await;
         }
     }
 }
 
 /// Writes `changes`, skipping the remainder after an error. The next snapshot corrects the log.
-async fn store(cx: &Context, changes: &[OccupancyChange]) -> Result<(), StorageError> {
+async fn store(rooms: &Rooms, changes: &[OccupancyChange]) -> Result<(), StorageError> {
     for batch in changes.chunks(BATCH_SIZE) {
-        cx.storage().rooms().record_visits(batch).await?;
+        rooms.record_visits(batch).await?;
     }
     Ok(())
 }

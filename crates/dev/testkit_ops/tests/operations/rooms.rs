@@ -1,7 +1,7 @@
 //! Room administration, tested against a real MUC service.
 
 use std::sync::Arc;
-use std::{collections::BTreeMap, ops::Deref};
+use std::{collections::BTreeMap, ops::Deref, time::Duration};
 use testkit_ops::Parts;
 
 use ops::{
@@ -16,11 +16,12 @@ use ops::{
 };
 use protocol::{Element, IqType, Jid, xep::data_forms::Form};
 use router::Context;
-use storage::{AuditFilter, GroupConfig, LogId, RoomConfig, Storage};
+use storage::{AuditFilter, GroupConfig, LogId, RoomConfig, RoomVisit, Storage, VisitFilter};
 use testkit::{
     test_rooms::{RoomHarness, join},
     test_router::Client,
 };
+use tokio::time::{sleep, timeout};
 
 use crate::{administrator, local};
 
@@ -139,6 +140,23 @@ impl Fixture {
         bob.sends(&join(&format!("{room}/bob"))).await;
         bob.skips();
         bob
+    }
+
+    /// Returns the stored visits to [`PARK`], newest first.
+    async fn stored_visits(&self) -> Vec<RoomVisit> {
+        let host = self.storage().hosts().find("localhost").await.unwrap().unwrap();
+        let all = VisitFilter::default();
+        self.storage().rooms().visits(host, "park", &all, 10).await.unwrap()
+    }
+
+    /// Waits for the visit log's background writer.
+    async fn wait_for_latest_visit(&self, condition: impl Fn(&RoomVisit) -> bool) {
+        let written = async {
+            while !self.stored_visits().await.first().is_some_and(&condition) {
+                sleep(Duration::from_millis(20)).await;
+            }
+        };
+        timeout(Duration::from_secs(60), written).await.unwrap();
     }
 
     async fn listed(&self, actor: &Actor, page: ListRooms) -> Result<String, OpsError> {
@@ -960,11 +978,18 @@ async fn server_owners_can_search_room_visits() {
             .map(|visit| (visit.nick, visit.left_at.is_some()));
         visits.collect::<Vec<_>>()
     };
+    fixture.wait_for_latest_visit(|visit| visit.visitor.nick == "bob").await;
     assert_eq!(visits().await, [("bob".to_owned(), false)]);
+
     bob.sends(&format!("<presence to='{PARK}/robert'/>")).await;
+    fixture
+        .wait_for_latest_visit(|visit| visit.visitor.nick == "robert")
+        .await;
     assert_eq!(visits().await, [("robert".to_owned(), false), ("bob".to_owned(), true)]);
+
     bob.sends(&format!("<presence type='unavailable' to='{PARK}/robert'/>"))
         .await;
+    fixture.wait_for_latest_visit(|visit| visit.left_at.is_some()).await;
     assert_eq!(visits().await, [("robert".to_owned(), true), ("bob".to_owned(), true)]);
 
     let denied = fixture
@@ -983,6 +1008,21 @@ async fn server_owners_can_search_room_visits() {
     };
     let entries = fixture.storage().audit().list(&filter, 10).await.unwrap();
     assert_eq!(entries.len(), 4, "{entries:?}");
+}
+
+#[tokio::test]
+async fn shutdown_writes_queued_visits() {
+    let fixture = Fixture::open().await;
+    fixture.create(PARK, "").await;
+    let _bob = fixture.join_as_bob(PARK).await;
+
+    let router = &fixture.server.harness.router;
+    fixture.server.rooms.stop(&router.context());
+    fixture.server.rooms.stopped(router).await;
+
+    let visits = fixture.stored_visits().await;
+    let nicks: Vec<_> = visits.iter().map(|visit| &visit.visitor.nick).collect();
+    assert_eq!(nicks, ["bob"]);
 }
 
 #[tokio::test]
