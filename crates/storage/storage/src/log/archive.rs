@@ -126,6 +126,19 @@ const CONVERSATION_PAGE: [Sql; 2] = page_queries!(
     " AND peer = ? AND (? = '' OR peer_resource = ?)"
 );
 
+/// Counts messages in a whole archive, up to a limit.
+const ARCHIVE_COUNT: &str = concat!(
+    "SELECT COUNT(*) FROM (SELECT id",
+    filter_clauses!("", ""),
+    " LIMIT ?) AS matching"
+);
+/// Counts messages in a single conversation, up to a limit.
+const CONVERSATION_COUNT: &str = concat!(
+    "SELECT COUNT(*) FROM (SELECT id",
+    filter_clauses!("", " AND peer = ? AND (? = '' OR peer_resource = ?)"),
+    " LIMIT ?) AS matching"
+);
+
 impl ArchiveFilter {
     /// Returns the bind parameters for `filter_clauses!`, and whether they include the other party.
     fn values(&self, owner: LogOwner, now: Timestamp) -> (Vec<Value<'_>>, bool) {
@@ -291,22 +304,12 @@ impl Log {
     /// Fails if the database is unavailable.
     #[crate::boxed]
     pub async fn count_archived(&self, owner: LogOwner, filter: &ArchiveFilter, max: u32) -> Result<u32, StorageError> {
-        const COUNT: &str = concat!(
-            "SELECT COUNT(*) FROM (SELECT id",
-            filter_clauses!("", ""),
-            " LIMIT ?) AS matching"
-        );
-        const COUNT_WITH_PEER: &str = concat!(
-            "SELECT COUNT(*) FROM (SELECT id",
-            filter_clauses!("", " AND peer = ? AND (? = '' OR peer_resource = ?)"),
-            " LIMIT ?) AS matching"
-        );
         self.flush_messages().await?;
         let (mut values, has_peer) = filter.values(owner, self.clock.content_time());
         values.push(i64::from(max).into());
         let row = self
             .db
-            .row(if has_peer { COUNT_WITH_PEER } else { COUNT }, &values)
+            .row(if has_peer { CONVERSATION_COUNT } else { ARCHIVE_COUNT }, &values)
             .await?;
         let count = row.map_or(Ok(0), |row| row.int(0))?;
         Ok(u32::try_from(count).unwrap_or(max))
@@ -358,5 +361,16 @@ mod tests {
             assert!(steps[0].starts_with("SEARCH"), "{steps:?}");
             assert!(steps[0].contains(index), "{steps:?}");
         }
+    }
+
+    /// Archives are interleaved in the table, so a count that reads rows touches one page per message.
+    #[tokio::test]
+    async fn count_reads_no_table_rows() {
+        let db = Db::connect(&Options::new("sqlite::memory:")).await.unwrap();
+        migrate::run(&db, crate::time(0)).await.unwrap();
+
+        let steps = db.plan(ARCHIVE_COUNT).await;
+        let is_covered = |step: &String| step.contains("COVERING INDEX message_log_archive");
+        assert!(steps.iter().any(is_covered), "{steps:?}");
     }
 }

@@ -90,6 +90,7 @@ pub(super) const MIGRATIONS: &[Migration] = &[
     migration!(29, "conditional writes", "0029_conditional_writes.sql", needs HEARTH_0_2_0),
     migration!(30, "phrase search", "0030_phrase_search.sql", needs HEARTH_0_2_0),
     migration!(31, "full names", "0031_full_names.sql", needs HEARTH_0_2_0),
+    migration!(32, "covering archive indexes", "0032_covering_archive_indexes.sql", needs HEARTH_0_2_0),
 ];
 
 impl Migration {
