@@ -1,5 +1,6 @@
 //! Message archives (MAM): pagination, full-text search, retention and user preferences.
 
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use sqlx::{Connection, Executor, MySqlConnection, PgConnection, Row, SqliteConnection};
@@ -15,6 +16,7 @@ use crate::log::{append, archived, delivered, plan};
 
 on_every_database!(
     archive_is_paged_from_either_end,
+    catch_up_equals_anchor_check_and_page,
     archive_is_filtered_by_peer,
     archive_contains_only_owners_messages,
     page_query_uses_index_without_sorting,
@@ -102,6 +104,44 @@ async fn archive_is_paged_from_either_end(fx: Fixture) {
         let found = page(&fx, juliet, &filter, end, limit).await;
         assert_eq!(found, known[expected], "{filter:?} {end:?}");
     }
+}
+
+async fn catch_up_equals_anchor_check_and_page(fx: Fixture) {
+    let juliet = fx.account("juliet").await;
+    let nurse = fx.account("nurse").await;
+    let log = fx.storage.log();
+    let mut rows = Vec::new();
+    let mut anchors = vec![LogId::MIN, LogId::from_raw(i64::MAX)];
+    for peer in ["romeo@localhost", "paris@localhost", "romeo@localhost"] {
+        rows.push(archived_message(&fx, juliet, peer, "hers"));
+        rows.push(archived_message(&fx, nurse, peer, "another account's"));
+        // Delivered, but never committed.
+        anchors.push(log.next_id());
+    }
+    append(&fx, &rows).await;
+    anchors.extend(ids(&rows));
+
+    let mut rejected = BTreeSet::new();
+    for anchor in anchors {
+        for (peer, limit) in [None, Some("romeo@localhost")]
+            .into_iter()
+            .flat_map(|peer| [(peer, 1), (peer, 2), (peer, 9)])
+        {
+            let filter = ArchiveFilter {
+                after: Some(anchor),
+                peer: peer.map(str::to_owned),
+                ..ArchiveFilter::default()
+            };
+            let page = log.archived_page(juliet.into(), &filter, PageEnd::Oldest, limit).await;
+            let is_anchor = log.is_catch_up_anchor(juliet.into(), anchor).await.unwrap();
+            let found = log.catch_up_page(juliet.into(), &filter, limit).await.unwrap();
+            assert_eq!(found, is_anchor.then_some(page.unwrap()), "{filter:?} {limit}");
+            if !is_anchor {
+                rejected.insert(anchor);
+            }
+        }
+    }
+    assert_eq!(rejected.len(), 5, "the other account's IDs and both extremes");
 }
 
 async fn archive_is_filtered_by_peer(fx: Fixture) {

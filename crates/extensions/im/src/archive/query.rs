@@ -86,6 +86,8 @@ struct Selection {
     page_size: usize,
     /// Whether the client requested the first or last page, as opposed to paging on from a known message.
     is_initial_page: bool,
+    /// Whether the range starts at an anchor from the client that [`Archive::read`] still has to verify.
+    has_unverified_anchor: bool,
 }
 
 /// The rows from one database query, in paging order.
@@ -175,9 +177,9 @@ impl Archive<'_> {
             (false, _) => self.read_ids(cx, &query, &selection).await?,
             (true, Some(text)) => {
                 let search = self.begin_search(cx, text).await?;
-                self.read(cx, &selection, Some(search)).await.map_err(unavailable)?
+                self.read(cx, &selection, Some(search)).await?
             }
-            (true, None) => self.read(cx, &selection, None).await.map_err(unavailable)?,
+            (true, None) => self.read(cx, &selection, None).await?,
         };
         if selection.end == PageEnd::Newest {
             rows.reverse();
@@ -256,9 +258,22 @@ impl Archive<'_> {
             }
         };
 
-        for id in [&query.after_id, &page_after].into_iter().flatten() {
-            filter.after = filter.after.max(Some(self.find_anchor(cx, id).await?));
+        let page_size = max.unwrap_or(DEFAULT_PAGE_SIZE).min(self.max_page_size) as usize;
+
+        let anchors = [&query.after_id, &page_after].into_iter().flatten();
+        let anchors = anchors.map(|id| parse_id(id)).collect::<Result<Vec<_>, _>>()?;
+        filter.after = filter.after.max(anchors.iter().copied().max());
+        // A plain catch-up verifies its anchor with the statement that reads the page.
+        let is_catch_up = end == PageEnd::Oldest && page_size > 0 && query.ids.is_empty() && query.text.is_none();
+        let mut has_unverified_anchor = false;
+        for anchor in anchors {
+            if is_catch_up && filter.after == Some(anchor) {
+                has_unverified_anchor = true;
+            } else {
+                self.verify_anchor(cx, anchor).await?;
+            }
         }
+
         for id in [&query.before_id, &page_before].into_iter().flatten() {
             let before = self.find(cx, id).await?.id;
             filter.before = Some(filter.before.map_or(before, |other| other.min(before)));
@@ -266,17 +281,17 @@ impl Archive<'_> {
         Ok(Selection {
             filter,
             end,
-            page_size: max.unwrap_or(DEFAULT_PAGE_SIZE).min(self.max_page_size) as usize,
+            page_size,
             is_initial_page,
+            has_unverified_anchor,
         })
     }
 
-    /// Resolves the ID after which a query starts. It need not be in the archive, because a node can crash between
+    /// Checks the ID after which a query starts. It need not be in the archive, because a node can crash between
     /// delivering a message and committing it.
-    async fn find_anchor(&self, cx: &Context, id: &str) -> Result<LogId, StanzaError> {
-        let id = id.parse::<LogId>().map_err(|_| not_found())?;
+    async fn verify_anchor(&self, cx: &Context, id: LogId) -> Result<(), StanzaError> {
         match cx.storage().log().is_catch_up_anchor(self.owner, id).await {
-            Ok(true) => Ok(id),
+            Ok(true) => Ok(()),
             Ok(false) => Err(not_found()),
             Err(error) => Err(cx.unavailable("reading an archive", &error)),
         }
@@ -284,8 +299,7 @@ impl Archive<'_> {
 
     /// Looks up an archived message by ID.
     async fn find(&self, cx: &Context, id: &str) -> Result<StoredMessage, StanzaError> {
-        let id = id.parse::<LogId>().map_err(|_| not_found())?;
-        let row = cx.storage().log().get(self.owner, id).await;
+        let row = cx.storage().log().get(self.owner, parse_id(id)?).await;
         let row = row.map_err(|error| cx.unavailable("reading an archive", &error))?;
         row.filter(|row| row.is_archived).ok_or_else(not_found)
     }
@@ -296,18 +310,30 @@ impl Archive<'_> {
         cx: &Context,
         selection: &Selection,
         mut search: Option<Search>,
-    ) -> Result<(Vec<StoredMessage>, Stop), StorageError> {
+    ) -> Result<(Vec<StoredMessage>, Stop), StanzaError> {
         let log = cx.storage().log();
         let blocklist = cx.blocklist();
         let mut filter = selection.filter.clone();
+        let mut has_unverified_anchor = selection.has_unverified_anchor;
         let mut page = PageRows::default();
         loop {
             // Fetch one extra row to find out whether another page follows.
             let rows_wanted = CHUNK_ROWS.min(selection.page_size + 1 - page.rows.len());
             let chunk = match &mut search {
-                Some(search) => self.search(log, &filter, selection.end, search, rows_wanted).await?,
-                None => self.read_chunk(log, &filter, selection.end, rows_wanted).await?,
+                Some(search) => self
+                    .search(log, &filter, selection.end, search, rows_wanted)
+                    .await
+                    .map(Some),
+                None if has_unverified_anchor => self.read_from_anchor(log, &filter, rows_wanted).await,
+                None => self
+                    .read_chunk(log, &filter, selection.end, rows_wanted)
+                    .await
+                    .map(Some),
             };
+            let chunk = chunk.map_err(|error| cx.unavailable("reading an archive", &error))?;
+            let chunk = chunk.ok_or_else(not_found)?;
+            has_unverified_anchor = false;
+
             for row in chunk
                 .rows
                 .into_iter()
@@ -326,6 +352,18 @@ impl Archive<'_> {
                 (last, PageEnd::Newest) => filter.before = last,
             }
         }
+    }
+
+    /// Reads up to `max_rows` matching rows after the client's anchor. Returns `None` if the anchor is invalid.
+    async fn read_from_anchor(
+        &self,
+        log: &Log,
+        filter: &ArchiveFilter,
+        max_rows: usize,
+    ) -> Result<Option<Chunk>, StorageError> {
+        let limit = u32::try_from(max_rows).unwrap_or(u32::MAX);
+        let page = log.catch_up_page(self.owner, filter, limit).await?;
+        Ok(page.map(|page| Chunk::new(page, PageEnd::Oldest)))
     }
 
     /// Reads up to `max_rows` matching rows, starting from `end`.
@@ -355,7 +393,7 @@ impl Archive<'_> {
             ));
         }
 
-        let ids = query.ids.iter().map(|id| id.parse::<LogId>().map_err(|_| not_found()));
+        let ids = query.ids.iter().map(|id| parse_id(id));
         let ids = ids.collect::<Result<BTreeSet<_>, _>>()?;
         let mut ids: Vec<LogId> = ids.into_iter().collect();
         if selection.end == PageEnd::Newest {
@@ -432,6 +470,10 @@ impl Archive<'_> {
             fin,
         }
     }
+}
+
+fn parse_id(id: &str) -> Result<LogId, StanzaError> {
+    id.parse().map_err(|_| not_found())
 }
 
 fn not_found() -> StanzaError {

@@ -195,6 +195,40 @@ impl Log {
             .await
     }
 
+    /// Reads the page that follows a client's anchor, [`ArchiveFilter::after`]. Returns `None` if the client cannot catch
+    /// up from there (see [`Log::is_catch_up_anchor`]).
+    ///
+    /// The scan starts at the anchor itself, so one statement is enough if that is in the archive.
+    ///
+    /// # Errors
+    /// Fails if the database is unavailable.
+    #[crate::boxed]
+    pub async fn catch_up_page(
+        &self,
+        owner: LogOwner,
+        filter: &ArchiveFilter,
+        limit: u32,
+    ) -> Result<Option<LogPage>, StorageError> {
+        self.flush_messages().await?;
+        let from_anchor = ArchiveFilter {
+            after: filter.after.map(|id| LogId::from_raw(id.raw().saturating_sub(1))),
+            ..filter.clone()
+        };
+        let size = PageSize::byte_limited(limit.saturating_add(1));
+        let mut rows = self.scan_archive(owner, &from_anchor, PageEnd::Oldest, size).await?;
+
+        if let Some(anchor) = filter.after {
+            if rows.first().map(|row| row.log_id(0)).transpose()? == Some(anchor) {
+                rows.remove(0);
+            } else if !self.is_catch_up_anchor(owner, anchor).await? {
+                return Ok(None);
+            }
+        }
+        rows.truncate(limit as usize);
+        let page = self.read_page(owner, rows, PageEnd::Oldest, PageSize::byte_limited(limit));
+        page.await.map(Some)
+    }
+
     pub(super) async fn read_archived(
         &self,
         owner: LogOwner,
@@ -202,15 +236,26 @@ impl Log {
         end: PageEnd,
         size: PageSize,
     ) -> Result<LogPage, StorageError> {
+        let rows = self.scan_archive(owner, filter, end, size).await?;
+        self.read_page(owner, rows, end, size).await
+    }
+
+    /// Runs a page query. The rows closest to `end` come first.
+    async fn scan_archive(
+        &self,
+        owner: LogOwner,
+        filter: &ArchiveFilter,
+        end: PageEnd,
+        size: PageSize,
+    ) -> Result<Vec<Row>, StorageError> {
         let (mut values, has_peer) = filter.values(owner, self.clock.content_time());
         values.insert(0, size.stanza_bytes.into());
         values.push(i64::from(size.rows).into());
         let [oldest, newest] = if has_peer { CONVERSATION_PAGE } else { ARCHIVE_PAGE };
-        let rows = match end {
-            PageEnd::Oldest => self.db.rows(oldest, &values).await?,
-            PageEnd::Newest => self.db.rows_descending(newest, &values).await?,
-        };
-        self.read_page(owner, rows, end, size).await
+        match end {
+            PageEnd::Oldest => self.db.rows(oldest, &values).await,
+            PageEnd::Newest => self.db.rows_descending(newest, &values).await,
+        }
     }
 
     /// Returns an archive's oldest and newest message IDs, or `None` if it is empty.
