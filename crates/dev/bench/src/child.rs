@@ -38,6 +38,11 @@ impl Child {
         i32::try_from(self.process.id()).expect("PID should fit in an i32")
     }
 
+    /// Takes the child's stdin, or returns `None` if it is not piped or was already taken.
+    pub fn take_stdin(&mut self) -> Option<std::process::ChildStdin> {
+        self.process.stdin.take()
+    }
+
     /// Takes the child's stdout, or returns `None` if it is not piped or was already taken.
     pub fn take_stdout(&mut self) -> Option<std::process::ChildStdout> {
         self.process.stdout.take()
@@ -54,6 +59,18 @@ impl Child {
             // Fails only if the process has already exited.
             let _ = kill(Pid::from_raw(self.pid()), Signal::SIGTERM);
         }
+    }
+
+    /// Sends SIGTERM and waits for the process to exit. Kills it if that takes too long.
+    pub fn stop(&mut self) {
+        let deadline = Instant::now() + TIMEOUT;
+        self.terminate();
+        while matches!(self.process.try_wait(), Ok(None)) && Instant::now() < deadline {
+            std::thread::sleep(Duration::from_millis(5));
+        }
+        // Ignore errors: the process may already have exited.
+        let _ = self.process.kill();
+        let _ = self.process.wait();
     }
 
     /// Polls until `ready` returns `true`. Fails on timeout or if the process exits first.
@@ -79,14 +96,7 @@ impl Child {
 
 impl Drop for Child {
     fn drop(&mut self) {
-        let deadline = Instant::now() + TIMEOUT;
-        self.terminate();
-        while matches!(self.process.try_wait(), Ok(None)) && Instant::now() < deadline {
-            std::thread::sleep(Duration::from_millis(5));
-        }
-        // Ignore errors: the process may already have exited.
-        let _ = self.process.kill();
-        let _ = self.process.wait();
+        self.stop();
     }
 }
 

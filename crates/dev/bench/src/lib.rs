@@ -1,6 +1,7 @@
 //! Benchmarks that compare XMPP servers against a minimal-cost baseline.
 //!
 //! - [`mod@reference`][]: the main benchmark, which runs what a modern client does
+//! - [`scale`][]: the same clients on a large cluster, through a crash and a rolling restart
 //! - [`relay`][]: the baseline, a null relay that only forwards stanzas
 //! - [`client`][]: the load generator, which works with any XMPP server
 //! - [`scenario`][]: workloads (logins, idle sessions, chat, rooms, file transfers)
@@ -24,6 +25,7 @@ pub mod process;
 pub mod reference;
 pub mod relay;
 pub mod report;
+pub mod scale;
 pub mod scan;
 pub mod scenario;
 pub mod scram;

@@ -13,9 +13,8 @@ pub(super) struct Connector {
 }
 
 impl Connector {
-    /// Starts connecting for `account`. The connection is established when the socket becomes writable.
-    pub(super) fn connect(&mut self, target: &Target, account: usize) -> io::Result<TcpStream> {
-        let address = target.address(account);
+    /// Starts connecting to `address`. The connection is established when the socket becomes writable.
+    pub(super) fn connect(&mut self, target: &Target, address: SocketAddr) -> io::Result<TcpStream> {
         let socket = Socket::new(Domain::for_address(address), Type::STREAM, None)?;
         socket.set_nonblocking(true)?;
         socket.set_tcp_nodelay(true)?;

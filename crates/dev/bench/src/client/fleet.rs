@@ -15,6 +15,7 @@ use crate::wire::{EventLoop, Handler, NextAction, Side, Writers};
 use rustls::ClientConfig;
 use rustls_pki_types::ServerName;
 use std::io;
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 /// Callbacks through which a scenario receives session events.
@@ -116,7 +117,18 @@ impl<'a, T: SessionHandler> Fleet<'a, T> {
 
     /// Opens a connection for `account` and starts negotiating toward `goal`.
     pub fn connect(&mut self, event_loop: &mut EventLoop, account: usize, goal: Goal) -> io::Result<()> {
-        let slot = event_loop.connect(self.connector.connect(self.target, account)?)?;
+        self.connect_to(event_loop, account, goal, self.target.address(account))
+    }
+
+    /// Like [`Self::connect`], but to `address` instead of the one that the target assigns.
+    pub fn connect_to(
+        &mut self,
+        event_loop: &mut EventLoop,
+        account: usize,
+        goal: Goal,
+        address: SocketAddr,
+    ) -> io::Result<()> {
+        let slot = event_loop.connect(self.connector.connect(self.target, address)?)?;
         self.sessions.insert(slot, Session::new(account, goal));
         Ok(())
     }

@@ -78,6 +78,12 @@ impl Sessions {
         self.send(account, out, |outbox| outbox.extend_from_slice(stanza.as_bytes()))
     }
 
+    /// Returns the number of stanzas that `account` has sent since enabling stream management.
+    #[must_use]
+    pub fn sent(&self, account: usize) -> u32 {
+        self.acks.get(self.slots[account]).map_or(0, |acks| acks.sent)
+    }
+
     /// Returns the number of unacked stanzas sent by `account`, or 0 if stream management is disabled.
     #[must_use]
     pub fn unacknowledged(&self, account: usize) -> u32 {

@@ -75,34 +75,13 @@ impl Deployment {
     pub(crate) fn take_running(&mut self) -> anyhow::Result<RunningNodes> {
         match self.running.take() {
             Some(running) => Ok(running),
-            None => self.start(),
+            None => RunningNodes::start(Rc::clone(&self.setups)),
         }
     }
 
     pub(super) fn restart(&mut self) -> anyhow::Result<&RunningNodes> {
         self.running = None;
         self.ensure_running()
-    }
-
-    /// Starts the nodes and, if there are several, waits for them to form a cluster.
-    fn start(&self) -> anyhow::Result<RunningNodes> {
-        let children = self
-            .setups
-            .iter()
-            .map(ServerSetup::spawn)
-            .collect::<anyhow::Result<Vec<_>>>()?;
-        let mut running = RunningNodes {
-            setups: Rc::clone(&self.setups),
-            children,
-        };
-        for (setup, child) in self.setups.iter().zip(&mut running.children) {
-            setup.wait_until_ready(child)?;
-        }
-        if self.count() > 1 {
-            running.control(0)?.enable_clustering()?;
-            running.wait_until_formed()?;
-        }
-        Ok(running)
     }
 }
 
@@ -113,6 +92,20 @@ pub(crate) struct RunningNodes {
 }
 
 impl RunningNodes {
+    /// Starts the nodes and, if there are several, waits for them to form a cluster.
+    fn start(setups: Rc<[ServerSetup]>) -> anyhow::Result<Self> {
+        let children = setups.iter().map(ServerSetup::spawn).collect::<anyhow::Result<_>>()?;
+        let mut running = Self { setups, children };
+        for (setup, child) in running.setups.iter().zip(&mut running.children) {
+            setup.wait_until_ready(child)?;
+        }
+        if running.setups.len() > 1 {
+            running.control(0)?.enable_clustering()?;
+            running.wait_until_formed()?;
+        }
+        Ok(running)
+    }
+
     pub(crate) fn setups(&self) -> &[ServerSetup] {
         &self.setups
     }
@@ -154,7 +147,7 @@ impl RunningNodes {
     }
 
     /// Returns the leader's index.
-    pub(super) fn leader(&self) -> anyhow::Result<usize> {
+    pub(crate) fn leader(&self) -> anyhow::Result<usize> {
         for number in 0..self.setups.len() {
             let status = self.control(number)?.status()?;
             if status.leader == status.node {
@@ -165,8 +158,27 @@ impl RunningNodes {
     }
 
     /// Sends SIGKILL to one node.
-    pub(super) fn kill(&mut self, index: usize) -> std::io::Result<()> {
+    pub(crate) fn kill(&mut self, index: usize) -> std::io::Result<()> {
         self.children[index].kill()
+    }
+
+    /// Tells one node to shut down, without waiting for it.
+    pub(crate) fn terminate(&mut self, index: usize) {
+        self.children[index].terminate();
+    }
+
+    /// Stops one node if it is running, starts it again, and waits until the cluster is complete.
+    pub(crate) fn restart(&mut self, index: usize) -> anyhow::Result<()> {
+        self.children[index].stop();
+        self.children[index] = self.setups[index].start()?;
+        self.wait_until_formed()
+    }
+
+    /// Stops all nodes and then starts them again.
+    pub(crate) fn restart_all(self) -> anyhow::Result<Self> {
+        let setups = Rc::clone(&self.setups);
+        drop(self);
+        Self::start(setups)
     }
 
     /// Waits until each of the given nodes has exactly `sessions` entries in its session directory.

@@ -8,6 +8,7 @@ use crate::archive::ArchiveArgs;
 use crate::cluster::{ClusterArgs, GrowthArgs};
 use crate::compare::CompareArgs;
 use crate::reference::ReferenceArgs;
+use crate::scale::{GeneratorArgs, ScaleArgs};
 use clap::{Parser, Subcommand};
 
 /// XMPP server benchmarks.
@@ -22,6 +23,8 @@ pub struct Command {
 enum Subcommands {
     /// Measure what a modern client's reconnects and messages cost, on SQLite and on a PostgreSQL cluster.
     Reference(ReferenceArgs),
+    /// Hold 100,000 sessions on a cluster, kill its leader and restart its nodes, and check that nothing is lost.
+    Scale(ScaleArgs),
     /// Run the null relay, a minimal server that only forwards stanzas and serves as the baseline.
     Relay(relay::RelayArgs),
     /// Run a load scenario against one server and print the results.
@@ -35,6 +38,8 @@ enum Subcommands {
     /// Measure the cost of querying a large archive.
     Archive(ArchiveArgs),
     #[command(hide = true)]
+    Generator(GeneratorArgs),
+    #[command(hide = true)]
     Under(launcher::UnderArgs),
 }
 
@@ -43,12 +48,14 @@ impl Command {
     pub fn execute(self) -> anyhow::Result<()> {
         match self.command {
             Subcommands::Reference(reference) => reference.execute(),
+            Subcommands::Scale(scale) => scale.execute(),
             Subcommands::Relay(relay) => relay.execute(),
             Subcommands::Run(run) => run.execute(),
             Subcommands::Compare(compare) => compare.execute(),
             Subcommands::Cluster(cluster) => cluster.execute(),
             Subcommands::Growth(growth) => growth.execute(),
             Subcommands::Archive(archive) => archive.execute(),
+            Subcommands::Generator(generator) => generator.execute(),
             Subcommands::Under(under) => under.execute(),
         }
     }

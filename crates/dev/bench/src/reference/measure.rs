@@ -153,7 +153,8 @@ impl WorkloadArgs {
         let target = population.target(server.addresses.clone());
         let mut keys = KeyCache::default();
         eprintln!("{}: setup", server.identity);
-        workload::set_up(population, &target, &mut keys)?;
+        // COMPAT(ejabberd, 23.01): on Mnesia, creating PEP nodes concurrently fails.
+        workload::set_up(population, 1, &target, &mut keys)?;
 
         let mut driver = Driver::new(population, &target, &mut keys)?;
         driver.idle(self.settle_time())?;

@@ -11,7 +11,7 @@ const VALUE_WIDTH: usize = 15;
 type Figure = fn(&Measurement) -> Option<f64>;
 
 /// The rows of the cost table. All but the rate are per operation.
-pub(crate) const FIGURES: [(&str, Figure); 5] = [
+const FIGURES: [(&str, Figure); 5] = [
     ("server CPU ms", |result| Some(result.millis_each(result.server_cpu))),
     ("database CPU ms", |result| {
         Some(result.millis_each(result.database_cpu?))
@@ -132,7 +132,7 @@ pub(crate) fn by_operation(runs: &[Run]) -> impl Iterator<Item = Vec<&Measuremen
     (0..operations).map(|index| runs.iter().map(|run| &run.measurements[index]).collect())
 }
 
-fn heading(title: &str, runs: &[Run]) -> String {
+pub(crate) fn heading(title: &str, runs: &[Run]) -> String {
     let mut text = String::new();
     write_row(&mut text, title, runs.iter().map(|run| run.server.product.clone()));
     write_row(&mut text, "", runs.iter().map(|run| run.server.storage.clone()));

@@ -143,6 +143,10 @@ impl EventLoop {
                     if event.is_readable() {
                         self.on_readable(handler, slot);
                     }
+                    // A short read ends `on_readable` before it sees an end of file that arrived with the data.
+                    if event.is_read_closed() {
+                        self.on_readable(handler, slot);
+                    }
                 }
                 token if token < FIRST_SOURCE_TOKEN => self.accept(handler, token - FIRST_LISTENER_TOKEN),
                 token => handler.on_wake(token - FIRST_SOURCE_TOKEN, &mut self.writers),

@@ -5,20 +5,26 @@
 //! 1. sends two disco queries, enables carbons, and fetches its roster, blocklist and bookmarks;
 //! 2. once all are answered, sends presence with its capabilities and catches up on its archive;
 //! 3. for each room, sends a disco query, then joins, then catches up on the room's archive.
+//!
+//! If a room removes the client, or a step fails because a node did, the client repeats that step.
 
-use super::population::{Population, ROOMS_PER_ACCOUNT};
+use super::ledger::{self, Event};
+use super::population::{Population, ROOM_SIZE, ROOMS_PER_ACCOUNT};
 use super::stanzas::{self, Capabilities, PEP_NODES, Sender};
 use super::tally::{Kind, Tally};
 use super::view::{Fact, View};
 use crate::client::{SessionHandler, Sessions};
 use crate::scan;
 use crate::wire::Writers;
-use std::collections::VecDeque;
+use std::cmp::Reverse;
+use std::collections::{BinaryHeap, HashMap};
 use std::time::{Duration, Instant};
 
 /// Delay between a chat state and the body, and between a receipt and the displayed marker. It only has to keep them in
 /// separate reads on the server, as they are when a person types.
 const THINK_TIME: Duration = Duration::from_millis(25);
+/// Delay before a failed step is repeated.
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// All clients of one load generator.
 #[derive(Debug)]
@@ -27,8 +33,10 @@ pub(super) struct Clients {
     capabilities: Capabilities,
     /// Indexed by session.
     clients: Vec<Client>,
-    /// Messages that are waiting for their think time, in the order in which they become due.
-    delayed: VecDeque<DelayedMessage>,
+    /// Stanzas that are waiting for their think time or for a retry.
+    delayed: BinaryHeap<Reverse<DelayedStanza>>,
+    /// Messages with a body that the server has not acknowledged, by sending session.
+    unacknowledged: HashMap<usize, Vec<SentMessage>>,
     next_message_id: u64,
     /// Sessions that are connecting, or have not caught up on all of their archives.
     pub(super) logins_in_flight: usize,
@@ -39,6 +47,12 @@ pub(super) struct Clients {
     pub(super) tally: Tally,
     /// The first stanza that was an error or had no place in the workload.
     pub(super) first_unexpected: Option<String>,
+    /// Times that a client was removed from a room.
+    pub(super) rejoins: usize,
+    /// Sessions that have been disconnected, and whether each had bound its resource and enabled stream management.
+    pub(super) closed: Vec<(usize, bool)>,
+    /// Collects acks and receptions for a ledger, unless it is `None`.
+    pub(super) events: Option<Vec<Event>>,
 }
 
 #[derive(Debug, Default)]
@@ -62,11 +76,22 @@ struct Archive {
     is_current: bool,
 }
 
-#[derive(Debug)]
-struct DelayedMessage {
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct DelayedStanza {
     due: Instant,
     session: usize,
     stanza: String,
+    /// The message's ID, if it is a one-to-one message with a body.
+    body_id: Option<String>,
+}
+
+#[derive(Debug)]
+struct SentMessage {
+    id: String,
+    recipients: usize,
+    /// The stream management counter that acknowledges the message.
+    sequence: u32,
+    sent_at: Duration,
 }
 
 /// One session's connection, for the duration of a callback.
@@ -94,13 +119,17 @@ impl Clients {
             population,
             capabilities: Capabilities::new(population.pep_nodes),
             clients: (0..population.sessions()).map(|_| Client::default()).collect(),
-            delayed: VecDeque::new(),
+            delayed: BinaryHeap::new(),
+            unacknowledged: HashMap::new(),
             next_message_id: 0,
             logins_in_flight: 0,
             missing_facts: 0,
             queries_in_flight: 0,
             tally: Tally::default(),
             first_unexpected: None,
+            rejoins: 0,
+            closed: Vec::new(),
+            events: None,
         }
     }
 
@@ -123,6 +152,17 @@ impl Clients {
         self.clients[session].view.is_some()
     }
 
+    /// Returns whether the session is connected and has finished logging in.
+    pub(super) fn is_online(&self, session: usize) -> bool {
+        self.is_connected(session) && !self.clients[session].is_logging_in
+    }
+
+    /// Returns the number of messages with a body that are waiting to be sent or acknowledged.
+    pub(super) fn unacknowledged(&self) -> usize {
+        let unsent = self.delayed.iter().filter(|delayed| delayed.0.body_id.is_some());
+        unsent.count() + self.unacknowledged.values().map(Vec::len).sum::<usize>()
+    }
+
     /// Returns a session whose view is incomplete, and the first fact that it lacks.
     pub(super) fn first_missing_fact(&self) -> Option<(usize, Fact)> {
         let mut clients = self.clients.iter().enumerate();
@@ -134,7 +174,7 @@ impl Clients {
         let partner = self.population.partner(self.population.account_of(session));
         sessions.send_text(session, &stanzas::composing(partner), out);
         let id = self.message_id(session);
-        self.delay(session, stanzas::body(partner, &id));
+        self.delay(session, THINK_TIME, stanzas::body(partner, &id), Some(id));
     }
 
     /// Sends a message to the session's room in `slot`.
@@ -142,6 +182,7 @@ impl Clients {
         let room = self.population.room(self.population.account_of(session), slot);
         let id = self.message_id(session);
         Link { session, sessions, out }.send_message(&stanzas::room_message(room, &id));
+        self.await_ack(session, id, ROOM_SIZE, sessions);
     }
 
     /// Fetches what the session's own archive holds beyond its anchor. A client is not told the archive IDs of the
@@ -161,14 +202,44 @@ impl Clients {
         }
     }
 
-    /// Sends the delayed messages that are due, and returns when the next one will be.
+    /// Sends the delayed stanzas that are due, and returns when the next one will be.
     pub(super) fn send_due(&mut self, sessions: &mut Sessions, out: &mut Writers) -> Option<Instant> {
         let now = Instant::now();
-        while let Some(message) = self.delayed.pop_front_if(|message| message.due <= now) {
-            let session = message.session;
-            Link { session, sessions, out }.send_message(&message.stanza);
+        while self.delayed.peek()?.0.due <= now {
+            let Reverse(delayed) = self.delayed.pop()?;
+            let session = delayed.session;
+            Link { session, sessions, out }.send_message(&delayed.stanza);
+            if let Some(id) = delayed.body_id {
+                self.await_ack(session, id, 1, sessions);
+            }
         }
-        self.delayed.front().map(|message| message.due)
+        self.delayed.peek().map(|delayed| delayed.0.due)
+    }
+
+    /// Tracks the message that `session` has just sent.
+    fn await_ack(&mut self, session: usize, id: String, recipients: usize, sessions: &Sessions) {
+        self.unacknowledged.entry(session).or_default().push(SentMessage {
+            id,
+            recipients,
+            sequence: sessions.sent(session),
+            sent_at: ledger::now(),
+        });
+    }
+
+    /// Reports a message with a body to the ledger, unless it is a copy of a one-to-one message that we sent.
+    fn record_reception(&mut self, session: usize, message: &[u8], is_live: bool) -> Option<()> {
+        let is_live = is_live && self.is_online(session);
+        let events = self.events.as_mut()?;
+        let id = text_attribute(scan::element(message, b"origin-id")?, b"id")?;
+        let sender = Sender::parse(scan::attribute(message, b"from")?)?;
+        if !matches!(sender, Sender::User { account, .. } if account == session) {
+            events.push(Event::Received {
+                id: id.to_owned(),
+                session,
+                live_at: is_live.then(ledger::now),
+            });
+        }
+        Some(())
     }
 
     fn message_id(&mut self, session: usize) -> String {
@@ -176,9 +247,13 @@ impl Clients {
         format!("{session}-{}", self.next_message_id)
     }
 
-    fn delay(&mut self, session: usize, stanza: String) {
-        let due = Instant::now() + THINK_TIME;
-        self.delayed.push_back(DelayedMessage { due, session, stanza });
+    fn delay(&mut self, session: usize, delay: Duration, stanza: String, body_id: Option<String>) {
+        self.delayed.push(Reverse(DelayedStanza {
+            due: Instant::now() + delay,
+            session,
+            stanza,
+            body_id,
+        }));
     }
 
     fn archive(&mut self, session: usize, room: Option<usize>) -> &mut Archive {
@@ -203,6 +278,42 @@ impl Clients {
         let is_news = view.update(fact, holds);
         self.missing_facts += view.missing();
         is_news
+    }
+
+    /// Forgets a room's occupants and joins it again.
+    fn rejoin(&mut self, session: usize, room: usize) {
+        let slot = Population::slot_of(room);
+        for seat in 0..ROOM_SIZE {
+            self.learn(session, Fact::Occupant { slot, seat }, false);
+        }
+        self.archive(session, Some(room)).is_current = false;
+        let join = self.capabilities.join(room, self.population.account_of(session));
+        self.delay(session, RETRY_DELAY, join, None);
+    }
+
+    /// Repeats the step that an error refers to. A bounced message is not resent, and is no longer due.
+    fn recover(&mut self, error: &[u8], session: usize) -> Option<()> {
+        let room = match scan::attribute(error, b"from").and_then(Sender::parse) {
+            Some(Sender::Room { room, .. }) => Some(room),
+            _ => None,
+        };
+        if error.starts_with(b"<presence") {
+            return room.map(|room| self.rejoin(session, room));
+        }
+
+        let id = text_attribute(error, b"id")?;
+        let request = match id.split_once('-')?.0 {
+            "disco" => stanzas::room_disco(room?),
+            "catchup" => stanzas::catch_up(room, self.archive(session, room).anchor.as_deref()),
+            _ => {
+                self.unacknowledged
+                    .get_mut(&session)?
+                    .retain(|message| message.id != id);
+                return Some(());
+            }
+        };
+        self.delay(session, RETRY_DELAY, request, None);
+        Some(())
     }
 
     // Each of the following handlers returns `None` for a stanza that has no place in the workload.
@@ -255,7 +366,7 @@ impl Clients {
                 return self.request_catch_up(room, link);
             }
         }
-        if std::mem::replace(&mut archive.is_current, true) {
+        if std::mem::replace(&mut archive.is_current, true) && room.is_none() {
             self.queries_in_flight -= 1;
             return;
         }
@@ -287,6 +398,11 @@ impl Clients {
                 room,
                 occupant: Some(occupant),
             } => {
+                if occupant == own_account && !is_available && self.population.devices == 1 {
+                    self.rejoins += 1;
+                    self.rejoin(session, room);
+                    return Some(Kind::OccupantLeft);
+                }
                 let slot = Population::slot_of(room);
                 let seat = self.population.seat(occupant, slot);
                 (Fact::Occupant { slot, seat }, Kind::OccupantJoined, Kind::OccupantLeft)
@@ -300,7 +416,8 @@ impl Clients {
     }
 
     fn handle_message(&mut self, message: &[u8], link: &mut Link<'_>) -> Option<Kind> {
-        if scan::element(message, b"result").is_some() {
+        if let Some(result) = scan::element(message, b"result") {
+            self.record_reception(link.session, scan::element(result, b"message")?, false);
             return Some(Kind::ArchiveResult);
         }
         match Sender::parse(scan::attribute(message, b"from")?)? {
@@ -315,6 +432,7 @@ impl Clients {
     fn handle_room_message(&mut self, room: usize, message: &[u8], link: &mut Link<'_>) -> Option<Kind> {
         if scan::element(message, b"body").is_some() {
             self.advance_anchor(link.session, Some(room), message);
+            self.record_reception(link.session, message, true);
             return Some(Kind::RoomMessage);
         }
         // The subject completes a join (XEP-0045 §7.2.15).
@@ -353,6 +471,8 @@ impl Clients {
             return found.map(|(_, kind)| kind);
         }
 
+        self.record_reception(link.session, original, true);
+
         // Only an account's first device responds, so that the traffic does not depend on which gets the original.
         let sender = text_attribute(original, b"from")?;
         let Sender::User { account, .. } = Sender::parse(sender.as_bytes())? else {
@@ -361,7 +481,7 @@ impl Clients {
         if link.session == self.population.partner(account) {
             let id = text_attribute(original, b"id")?;
             link.send_message(&stanzas::receipt(sender, id));
-            self.delay(link.session, stanzas::marker(sender, id));
+            self.delay(link.session, THINK_TIME, stanzas::marker(sender, id), None);
         }
         Some(Kind::Body)
     }
@@ -387,7 +507,10 @@ impl SessionHandler for Clients {
     fn on_stanza(&mut self, session: usize, stanza: &[u8], sessions: &mut Sessions, out: &mut Writers) {
         let link = &mut Link { session, sessions, out };
         let kind = match stanza.get(1) {
-            _ if scan::attribute(stanza, b"type") == Some(b"error") => Some(Kind::Error),
+            _ if scan::attribute(stanza, b"type") == Some(b"error") => {
+                self.recover(stanza, session);
+                Some(Kind::Error)
+            }
             Some(b'i') => self.handle_iq(stanza, link),
             Some(b'p') => self.handle_presence(stanza, session),
             _ => self.handle_message(stanza, link),
@@ -403,7 +526,30 @@ impl SessionHandler for Clients {
         }
     }
 
-    fn on_closed(&mut self, session: usize, _was_ready: bool) {
+    fn on_ack(&mut self, session: usize, sessions: &mut Sessions, _out: &mut Writers) {
+        let Some(messages) = self.unacknowledged.get_mut(&session) else {
+            return;
+        };
+        let acknowledged = sessions.sent(session) - sessions.unacknowledged(session);
+        for message in messages.extract_if(.., |message| message.sequence <= acknowledged) {
+            if let Some(events) = &mut self.events {
+                events.push(Event::Acknowledged {
+                    id: message.id,
+                    recipients: message.recipients,
+                    sent_at: message.sent_at,
+                });
+            }
+        }
+        if messages.is_empty() {
+            self.unacknowledged.remove(&session);
+        }
+    }
+
+    fn on_closed(&mut self, session: usize, was_ready: bool) {
+        self.closed.push((session, was_ready));
+        self.delayed.retain(|delayed| delayed.0.session != session);
+        self.unacknowledged.remove(&session);
+
         let client = &mut self.clients[session];
         if let Some(view) = client.view.take() {
             self.missing_facts -= view.missing();

@@ -11,7 +11,7 @@ use anyhow::{Context as _, bail, ensure};
 use std::time::{Duration, Instant};
 
 /// Number of concurrent logins, unless everyone logs in at once.
-pub(super) const LOGIN_CONCURRENCY: usize = 32;
+const LOGIN_CONCURRENCY: usize = 32;
 /// Longest wait for an event before conditions are checked again.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// A run fails after this long without progress.
@@ -19,7 +19,7 @@ const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 /// Operations per second during the warm-up.
 const WARM_UP_RATE: u32 = 100;
 /// Distance between the sessions that act in turn. As a prime above any practical population, it visits them all.
-const STRIDE: usize = 1_000_003;
+pub(super) const STRIDE: usize = 1_000_003;
 
 /// How many operations to run, and how fast.
 #[derive(Clone, Copy, Debug)]
@@ -228,13 +228,13 @@ impl<'a> Driver<'a> {
 }
 
 /// Detects that a counter has stopped changing.
-pub(super) struct Watchdog {
+pub(crate) struct Watchdog {
     progress: u64,
     changed_at: Instant,
 }
 
 impl Watchdog {
-    pub(super) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self {
             progress: 0,
             changed_at: Instant::now(),
@@ -242,7 +242,7 @@ impl Watchdog {
     }
 
     /// Returns whether `progress` has had the same value for [`STALL_TIMEOUT`].
-    pub(super) fn is_stalled(&mut self, progress: u64) -> bool {
+    pub(crate) fn is_stalled(&mut self, progress: u64) -> bool {
         if std::mem::replace(&mut self.progress, progress) != progress {
             self.changed_at = Instant::now();
         }

@@ -1,6 +1,6 @@
 //! Creates each account's PEP items, bookmarks and rooms over XMPP, before anything is measured.
 
-use super::driver::{LOGIN_CONCURRENCY, POLL_INTERVAL, Watchdog};
+use super::driver::{POLL_INTERVAL, Watchdog};
 use super::population::{Population, ROOMS_PER_ACCOUNT};
 use super::stanzas::{self, Capabilities, Sender};
 use crate::client::{Fleet, Goal, SessionHandler, Sessions, Target};
@@ -11,12 +11,17 @@ use crate::wire::{EventLoop, Writers};
 use anyhow::{bail, ensure};
 use std::collections::HashMap;
 
-/// Logs in each account once to publish its items and to create the rooms that it owns.
+/// Logs in each account once, `concurrency` at a time, to publish its items and to create the rooms that it owns.
 ///
 /// # Errors
 ///
 /// Fails if the server rejects a request or stops responding.
-pub(crate) fn set_up(population: Population, target: &Target, keys: &mut KeyCache) -> anyhow::Result<()> {
+pub(crate) fn set_up(
+    population: Population,
+    concurrency: usize,
+    target: &Target,
+    keys: &mut KeyCache,
+) -> anyhow::Result<()> {
     let setup = Setup {
         population,
         capabilities: Capabilities::new(population.pep_nodes),
@@ -29,7 +34,7 @@ pub(crate) fn set_up(population: Population, target: &Target, keys: &mut KeyCach
     let mut started = 0;
 
     while fleet.closed_count < population.accounts {
-        while started < population.accounts && started - fleet.closed_count < LOGIN_CONCURRENCY {
+        while started < population.accounts && started - fleet.closed_count < concurrency {
             fleet.connect(&mut event_loop, started, Goal::Bind)?;
             started += 1;
         }
@@ -64,6 +69,9 @@ impl Setup {
         for slot in 0..ROOMS_PER_ACCOUNT {
             let room = self.population.room(account, slot);
             requests.push(stanzas::bookmark(room, account));
+            if slot == 0 {
+                requests.push(stanzas::configure_bookmarks());
+            }
             if self.population.seat(account, slot) == 0 {
                 requests.push(self.capabilities.join(room, account));
                 requests.push(stanzas::make_persistent(room));

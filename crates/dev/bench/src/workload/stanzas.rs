@@ -231,15 +231,26 @@ pub(super) fn bookmark(room: usize, account: usize) -> String {
     let conference = format!("<conference xmlns='{BOOKMARKS}' autojoin='true'><nick>user{account}</nick></conference>");
     let options = form(
         "http://jabber.org/protocol/pubsub#publish-options",
-        &[
-            ("pubsub#persist_items", "true"),
-            ("pubsub#max_items", "max"),
-            ("pubsub#send_last_published_item", "never"),
-            ("pubsub#access_model", "whitelist"),
-        ],
+        &[("pubsub#persist_items", "true"), ("pubsub#access_model", "whitelist")],
     );
     let options = format!("<publish-options>{options}</publish-options>");
     publish(BOOKMARKS, &room_jid(room), &conference, &options)
+}
+
+/// Lets the bookmarks node, which must exist, hold more than one item.
+pub(super) fn configure_bookmarks() -> String {
+    // COMPAT(ejabberd, 23.01): these fields are rejected as publish options.
+    let form = form(
+        "http://jabber.org/protocol/pubsub#node_config",
+        &[
+            ("pubsub#max_items", "100"),
+            ("pubsub#send_last_published_item", "never"),
+        ],
+    );
+    format!(
+        "<iq type='set' id='configure'><pubsub xmlns='{PUBSUB}#owner'><configure node='{BOOKMARKS}'>{form}</configure>\
+         </pubsub></iq>"
+    )
 }
 
 fn publish(node: &str, item: &str, payload: &str, options: &str) -> String {

@@ -6,6 +6,7 @@ mod archive;
 mod cluster;
 mod compare;
 mod reference;
+mod scale;
 mod services;
 mod smoke;
 mod support;
