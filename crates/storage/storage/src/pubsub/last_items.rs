@@ -5,7 +5,7 @@
 //! query, along with the data needed for access checks.
 
 use super::{NodeRelation, Pubsub, PubsubItem, PubsubNode, items, node};
-use crate::db::{Row, Value};
+use crate::db::{Row, Sql, Value};
 use crate::{AccountGroupId, AccountId, RosterItem, StorageError, roster_row};
 
 /// Maximum number of node names per query. Longer lists are split.
@@ -61,55 +61,115 @@ pub struct LastItem {
     pub contact: Option<RosterItem>,
 }
 
+/// Builds a join that looks up rows by key, once for each row to its left.
+///
+/// Left to itself, PostgreSQL often prefers a hash join, which scans every node and item on the server. `OFFSET 0` keeps
+/// it from flattening the subquery into such a join.
+macro_rules! lookup {
+    (postgres, $table:literal, $alias:literal, $on:expr) => {
+        concat!(
+            " JOIN LATERAL (SELECT * FROM ",
+            $table,
+            " ",
+            $alias,
+            " WHERE ",
+            $on,
+            " OFFSET 0) ",
+            $alias,
+            " ON TRUE"
+        )
+    };
+    (sqlite, $table:literal, $alias:literal, $on:expr) => {
+        concat!(" CROSS JOIN ", $table, " ", $alias, " ON ", $on)
+    };
+    (mysql, $table:literal, $alias:literal, $on:expr) => {
+        concat!(" STRAIGHT_JOIN ", $table, " ", $alias, " ON ", $on)
+    };
+}
+
+/// Like `lookup!`, but for a left join.
+macro_rules! optional_lookup {
+    (postgres, $table:literal, $alias:literal, $on:expr) => {
+        concat!(" LEFT", lookup!(postgres, $table, $alias, $on))
+    };
+    ($dialect:ident, $table:literal, $alias:literal, $on:expr) => {
+        concat!(" LEFT JOIN ", $table, " ", $alias, " ON ", $on)
+    };
+}
+
 /// Builds the last-item query. It covers the entity's explicit subscriptions, plus the named PEP nodes of the accounts
 /// that the `$owners` subquery selects.
+///
+/// The nodes are sorted before the remaining joins, so that those can stop at the `LIMIT`.
 macro_rules! select {
-    ($owners:literal) => {
-        select!(@by_name concat!(
-            "SELECT o.id FROM (",
-            $owners,
-            ") w JOIN pubsub_nodes o ON o.owner = w.owner WHERE o.account_id IS NOT NULL AND o.name IN \
-             (?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?) UNION "
-        ))
+    ($($owners:literal)?) => {
+        Sql::per_dialect(
+            select!(@text sqlite $(, $owners)?),
+            select!(@text postgres $(, $owners)?),
+            select!(@text mysql $(, $owners)?),
+        )
     };
-    (@by_name $by_name:expr) => {
+    (@text $dialect:ident $(, $owners:literal)?) => {
         concat!(
             "SELECT ",
             node::columns!(),
             ", ",
             items::columns!(),
-            ", CASE WHEN item.size <= ? THEN item.payload ELSE '' END, item.size, a.affiliation, \
+            ", CASE WHEN item.size <= ? THEN item.payload ELSE '' END, item.size, \
+             (SELECT a.affiliation FROM pubsub_affiliations a WHERE a.node_id = n.id AND a.jid = ?), \
              (SELECT MAX(s.state) FROM pubsub_subscriptions s WHERE s.node_id = n.id AND s.jid IN (?, ?)), \
              (SELECT MIN(s.options) FROM pubsub_subscriptions s WHERE s.node_id = n.id AND s.jid IN (?, ?)), \
              i.account_id, ",
             roster_row::columns!(),
             " FROM (",
-            $by_name,
-            "SELECT DISTINCT s.node_id AS id FROM pubsub_subscriptions s JOIN pubsub_nodes o ON o.id = s.node_id \
-             WHERE s.subscriber = ? AND s.jid IN (?, ?) AND (o.account_id IS NOT NULL OR o.config LIKE ?)) due \
-             JOIN pubsub_nodes n ON n.id = due.id \
-             JOIN pubsub_items item ON item.node_id = n.id \
-             AND item.ordinal = (SELECT MAX(l.ordinal) FROM pubsub_items l WHERE l.node_id = n.id) \
-             LEFT JOIN pubsub_affiliations a ON a.node_id = n.id AND a.jid = ? \
-             LEFT JOIN roster_items i ON i.account_id = n.account_id AND i.jid = ? AND i.removed = 0 \
-             WHERE (item.expires_at IS NULL OR item.expires_at > ?) \
-             AND NOT EXISTS (SELECT 1 FROM blocked b WHERE b.account_id = n.account_id AND b.jid IN (?, ?, ?)) \
-             ORDER BY CASE WHEN n.owner = ? THEN 0 ELSE 1 END, n.id LIMIT ?"
+            $(
+                "SELECT o.owner <> ? AS is_foreign, o.id FROM (",
+                $owners,
+                ") w",
+                lookup!(
+                    $dialect,
+                    "pubsub_nodes",
+                    "o",
+                    "o.owner = w.owner AND o.account_id IS NOT NULL \
+                     AND o.name IN (?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?)"
+                ),
+                " UNION ",
+            )?
+            "SELECT DISTINCT o.owner <> ? AS is_foreign, o.id FROM pubsub_subscriptions s",
+            lookup!($dialect, "pubsub_nodes", "o", "o.id = s.node_id"),
+            " WHERE s.subscriber = ? AND s.jid IN (?, ?) AND (o.account_id IS NOT NULL OR o.config LIKE ?) \
+             ORDER BY 1, 2) due",
+            lookup!($dialect, "pubsub_nodes", "n", "n.id = due.id"),
+            lookup!(
+                $dialect,
+                "pubsub_items",
+                "item",
+                "item.ordinal = (SELECT MAX(l.ordinal) FROM pubsub_items l WHERE l.node_id = n.id)"
+            ),
+            optional_lookup!(
+                $dialect,
+                "roster_items",
+                "i",
+                "i.account_id = n.account_id AND i.jid = ? AND i.removed = 0"
+            ),
+            " WHERE (item.expires_at IS NULL OR item.expires_at > ?) \
+             AND (SELECT 1 FROM blocked b WHERE b.account_id = n.account_id AND b.jid IN (?, ?, ?) LIMIT 1) IS NULL \
+             ORDER BY due.is_foreign, due.id LIMIT ?"
         )
     };
 }
 
 /// Query for `LastItemOwners::VisibleTo`. Roster subscriptions 1 and 3 are `to` and `both`.
-const VISIBLE_OWNERS: &str = select!(
+const VISIBLE_OWNERS: Sql = select!(
     "SELECT m.owner FROM pubsub_nodes m WHERE m.account_id = ? \
      UNION SELECT c.jid FROM roster_items c WHERE c.account_id = ? AND c.removed = 0 AND c.subscription IN (1, 3) \
-     UNION SELECT m.owner FROM roster_group_members g JOIN pubsub_nodes m ON m.account_id = g.account_id \
-     WHERE g.group_id IN (?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?)"
+     UNION SELECT (SELECT m.owner FROM pubsub_nodes m WHERE m.account_id = g.account_id LIMIT 1) \
+     FROM roster_group_members g WHERE g.group_id IN (?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?)"
 );
 /// Selects explicit subscriptions only, for an entity with no node names of interest.
-const SUBSCRIBED: &str = select!(@by_name "");
+const SUBSCRIBED: Sql = select!();
 /// Query for `LastItemOwners::One`.
-const SINGLE_OWNER: &str = select!("SELECT DISTINCT m.owner FROM pubsub_nodes m WHERE m.owner = ?");
+const SINGLE_OWNER: Sql = select!("SELECT DISTINCT m.owner FROM pubsub_nodes m WHERE m.owner = ?");
 
 impl Pubsub {
     /// Returns the last item from each node that the entity has named or is subscribed to, skipping accounts that have
@@ -129,25 +189,29 @@ impl Pubsub {
                 let mut values = vec![
                     Value::from(MAX_PAYLOAD_BYTES),
                     Value::from(query.jid),
+                    Value::from(query.jid),
                     Value::from(query.full_jid),
                     Value::from(query.jid),
                     Value::from(query.full_jid),
                 ];
-                values.extend(owners);
-                let count = if names.is_empty() { 0 } else { NAMES_PER_QUERY };
-                values.extend(padded(names, count, Value::from(""), |name| Value::from(name.as_str())));
-                let rest: [Value<'_>; 12] = [
+                if !names.is_empty() {
+                    values.push(query.jid.into());
+                    values.extend(owners);
+                    values.extend(padded(names, NAMES_PER_QUERY, Value::from(""), |name| {
+                        Value::from(name.as_str())
+                    }));
+                }
+                let rest: [Value<'_>; 11] = [
+                    query.jid.into(),
                     query.jid.into(),
                     query.jid.into(),
                     query.full_jid.into(),
                     pattern.as_str().into(),
                     query.jid.into(),
-                    query.jid.into(),
                     now.into(),
                     query.jid.into(),
                     query.full_jid.into(),
                     query.domain.into(),
-                    query.jid.into(),
                     MAX_ITEMS.into(),
                 ];
                 values.extend(rest);
@@ -165,7 +229,7 @@ impl Pubsub {
 
 impl<'a> LastItemOwners<'a> {
     /// Returns the statements to run for these owners, each with its owner parameters.
-    fn statements(self) -> Vec<(&'static str, Vec<Value<'a>>)> {
+    fn statements(self) -> Vec<(Sql, Vec<Value<'a>>)> {
         match self {
             Self::One(owner) => vec![(SINGLE_OWNER, vec![owner.into()])],
             Self::VisibleTo(account, groups) => chunks(groups, GROUPS_PER_QUERY)
