@@ -221,7 +221,7 @@ impl Transaction {
         const ADD: &str = "INSERT INTO change_journal (id, kind, subject, seen_at) VALUES (?, ?, ?, ?)";
         let id = i64::from_be_bytes(base::random::bytes());
         let (kind, subject) = invalidation.columns();
-        self.execute(ADD, args![id, kind, subject, UNSTAMPED]).await.map(drop)
+        self.defer(ADD, args![id, kind, subject, UNSTAMPED]).await
     }
 }
 

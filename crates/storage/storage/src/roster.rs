@@ -9,7 +9,7 @@
 use i18n::StaticText;
 use serde::{Deserialize, Serialize};
 
-use crate::db::{Db, MAX_JID_BYTES, Sql, Transaction, args, checked_key};
+use crate::db::{Db, MAX_JID_BYTES, Row, Sql, Statement, Transaction, args, checked_key};
 use crate::roster_row::{columns, insert, row};
 use crate::{AccountId, Invalidation, ListQuota, StorageError};
 
@@ -214,13 +214,13 @@ impl Roster {
     ) -> Result<RosterEditOutcome, StorageError> {
         let quota = quota.into();
         let jid = checked_key(StaticText("the size of the contact JID in bytes"), jid, MAX_JID_BYTES)?;
-        let mut tx = self.db.begin().await?;
-        let previous_version = lock(&mut tx, account).await?;
-        let before = tx
-            .row(GET, args![account, jid])
-            .await?
-            .map(|row| RosterItem::read(&row, 0))
-            .transpose()?;
+        let (mut tx, locked) = self.lock(account, jid).await?;
+        let LockedRoster {
+            version: previous_version,
+            item: before,
+            other_items,
+            other_bytes,
+        } = locked;
 
         let edit = decide(before.as_ref());
         let is_write = !matches!(edit, RosterEdit::Keep);
@@ -247,27 +247,24 @@ impl Roster {
             });
         }
 
+        if let Some(item) = &after {
+            let has_grown = item.size() > before.as_ref().map_or(0, RosterItem::size);
+            let quota = ListQuota {
+                items: if before.is_none() { quota.items } else { usize::MAX },
+                bytes: if has_grown { quota.bytes } else { usize::MAX },
+            };
+            quota.check_size([other_items + 1, other_bytes + item.size()], QUOTA_LABELS)?;
+        }
+
         let version = next_version(&mut tx, account, previous_version).await?;
         match &after {
             Some(item) => {
                 let groups = item.groups_text();
-                tx.execute(PUT, &item.values(account, &groups, version)).await?;
+                tx.defer(PUT, &item.values(account, &groups, version)).await?;
             }
             None => mark_removed(&mut tx, account, jid, version).await?,
         }
-
-        let [size_before, size_after] = [&before, &after].map(|item| item.as_ref().map_or(0, RosterItem::size));
-        let is_new = before.is_none();
-        let has_grown = size_after > size_before;
-        if is_new || has_grown {
-            let quota = ListQuota {
-                items: if is_new { quota.items } else { usize::MAX },
-                bytes: if has_grown { quota.bytes } else { usize::MAX },
-            };
-            check_size(&mut tx, account, quota).await?;
-        }
-
-        tx.execute(
+        tx.defer(
             "UPDATE rosters SET version = ? WHERE account_id = ?",
             args![version, account],
         )
@@ -279,6 +276,58 @@ impl Roster {
             after,
             previous_version,
             version,
+        })
+    }
+
+    /// Begins a transaction that locks the roster, and reads everything that an edit of the item `jid` depends on.
+    #[crate::boxed]
+    async fn lock(&self, account: AccountId, jid: &str) -> Result<(Transaction, LockedRoster), StorageError> {
+        const LOCK: Sql = Sql::for_update("SELECT version FROM rosters WHERE account_id = ?");
+        const OTHERS: Sql = Sql::with_mysql(size!("bigint"), size!("SIGNED"));
+        const ADD: Sql = Sql::with_mysql(
+            "INSERT INTO rosters (account_id, version, floor_version) VALUES (?, ?, ?) \
+             ON CONFLICT (account_id) DO NOTHING",
+            "INSERT INTO rosters (account_id, version, floor_version) VALUES (?, ?, ?) \
+             ON DUPLICATE KEY UPDATE version = version",
+        );
+        let roster_key = args![account];
+        let item_key = args![account, jid];
+        // These must be separate statements, or the reads would use a snapshot from before the wait for the lock.
+        let reads: [Statement<'_>; 3] = [(LOCK, roster_key), (GET.into(), item_key), (OTHERS, item_key)];
+
+        let (mut tx, mut results) = self.db.begin_with(reads).await?;
+        if results[0].is_empty() {
+            tx.defer(ADD, args![account, first_version(account), first_version(account)])
+                .await?;
+            results = tx.rows_for_each(reads).await?;
+        }
+        Ok((tx, LockedRoster::read(&results)?))
+    }
+}
+
+/// A locked roster, as seen by an edit of one item.
+struct LockedRoster {
+    version: i64,
+    item: Option<RosterItem>,
+    /// Number of items, excluding this one.
+    other_items: usize,
+    /// Total [`RosterItem::size`] of those items.
+    other_bytes: usize,
+}
+
+impl LockedRoster {
+    fn read([roster, item, others]: &[Vec<Row>; 3]) -> Result<Self, StorageError> {
+        let (Some(roster), Some(others)) = (roster.first(), others.first()) else {
+            return Err(StorageError::corrupt("roster not found immediately after creation"));
+        };
+        let size = |column| {
+            usize::try_from(others.int(column)?).map_err(|_| StorageError::corrupt("roster size is out of range"))
+        };
+        Ok(Self {
+            version: roster.int(0)?,
+            item: item.first().map(|row| RosterItem::read(row, 0)).transpose()?,
+            other_items: size(0)?,
+            other_bytes: size(1)?,
         })
     }
 }
@@ -313,38 +362,20 @@ pub(crate) const QUOTA_LABELS: [StaticText; 2] = [
     StaticText("the size of the roster in bytes"),
 ];
 
-/// Locks the roster for this transaction and returns its version.
-async fn lock(tx: &mut Transaction, account: AccountId) -> Result<i64, StorageError> {
-    const LOCK: Sql = Sql::for_update("SELECT version FROM rosters WHERE account_id = ?");
-    const ADD: Sql = Sql::with_mysql(
-        "INSERT INTO rosters (account_id, version, floor_version) VALUES (?, ?, ?) ON CONFLICT (account_id) DO NOTHING",
-        "INSERT INTO rosters (account_id, version, floor_version) VALUES (?, ?, ?) ON DUPLICATE KEY UPDATE version = version",
-    );
-    if let Some(row) = tx.row(LOCK, args![account]).await? {
-        return row.int(0);
-    }
-    tx.execute(ADD, args![account, first_version(account), first_version(account)])
-        .await?;
-    let row = tx.row(LOCK, args![account]).await?;
-    row.ok_or_else(|| StorageError::corrupt("roster not found immediately after creation"))?
-        .int(0)
-}
-
 /// Returns the version that follows `current`.
 ///
 /// A database failover can lose recent changes whose versions clients have already cached. To avoid reusing those
 /// versions, the first change after a failover jumps past them and raises the floor, so that those clients receive the
 /// full roster.
 async fn next_version(tx: &mut Transaction, account: AccountId, current: i64) -> Result<i64, StorageError> {
+    const RAISE_FLOOR: &str = "UPDATE rosters SET floor_version = ? WHERE account_id = ? AND floor_version < ?";
     let floor = first_version(account) + tx.version_floor();
     if current >= floor {
         return Ok(current + 1);
     }
-    tx.execute(RAISE_FLOOR, args![floor, account, floor]).await?;
+    tx.defer(RAISE_FLOOR, args![floor, account, floor]).await?;
     Ok(floor + 1)
 }
-
-const RAISE_FLOOR: &str = "UPDATE rosters SET floor_version = ? WHERE account_id = ? AND floor_version < ?";
 
 /// Returns an account's initial roster version.
 ///
@@ -358,26 +389,36 @@ pub(crate) fn first_version(account: AccountId) -> i64 {
 async fn mark_removed(tx: &mut Transaction, account: AccountId, jid: &str, version: i64) -> Result<(), StorageError> {
     const MARK: &str = "UPDATE roster_items SET name = '', subscription = 0, ask = 0, pending_in = NULL, approved = 0, \
                         groups_text = '', listed = 0, version = ?, removed = 1 WHERE account_id = ? AND jid = ?";
-    const PRUNE_CUTOFF: &str = "SELECT version FROM roster_items WHERE account_id = ? AND removed = 1 \
-                           ORDER BY version DESC LIMIT 1 OFFSET ?";
-    const TRIM: &str = "DELETE FROM roster_items WHERE account_id = ? AND removed = 1 AND version <= ?";
-    tx.execute(MARK, args![version, account, jid]).await?;
-    let excess = tx.row(PRUNE_CUTOFF, args![account, Roster::MAX_TOMBSTONES]).await?;
-    if let Some(floor) = excess.map(|row| row.int(0)).transpose()? {
-        tx.execute(TRIM, args![account, floor]).await?;
-        tx.execute(RAISE_FLOOR, args![floor, account, floor]).await?;
-    }
-    Ok(())
+    const RAISE_FLOOR: &str = concat!(
+        "UPDATE rosters SET floor_version = ",
+        prune_cutoff!(),
+        " WHERE account_id = ? AND floor_version < ",
+        prune_cutoff!()
+    );
+    const PRUNE: &str = concat!(
+        "DELETE FROM roster_items WHERE account_id = ? AND removed = 1 AND version <= ",
+        prune_cutoff!()
+    );
+    let kept = Roster::MAX_TOMBSTONES;
+    tx.defer(MARK, args![version, account, jid]).await?;
+    tx.defer(RAISE_FLOOR, args![account, kept, account, account, kept])
+        .await?;
+    tx.defer(PRUNE, args![account, account, kept]).await
 }
 
-async fn check_size(tx: &mut Transaction, account: AccountId, quota: ListQuota) -> Result<(), StorageError> {
-    const SIZE: Sql = Sql::with_mysql(size!("bigint"), size!("SIGNED"));
-    let size = tx.row(SIZE, args![account]).await?;
-    quota.check(size.as_ref(), QUOTA_LABELS)
+/// The version of the newest tombstone to prune, or `NULL`. Parameters: account, number of tombstones to keep.
+///
+/// MySQL can read from the table that a statement modifies only through a derived table.
+macro_rules! prune_cutoff {
+    () => {
+        "(SELECT version FROM (SELECT version FROM roster_items WHERE account_id = ? AND removed = 1 \
+         ORDER BY version DESC LIMIT 1 OFFSET ?) cutoff)"
+    };
 }
+use prune_cutoff;
 
-/// Selects the item count and the total [`RosterItem::size`]. The factor 64 is `EXTRA_GROUP_BYTES`, charged once per
-/// group separator.
+/// Selects the count and the total [`RosterItem::size`] of all items but one. The factor 64 is `EXTRA_GROUP_BYTES`,
+/// charged once per group separator.
 macro_rules! size {
     ($integer:literal) => {
         concat!(
@@ -385,7 +426,7 @@ macro_rules! size {
              + OCTET_LENGTH(groups_text) \
              + 64 * (OCTET_LENGTH(groups_text) - OCTET_LENGTH(REPLACE(groups_text, '\u{1f}', ''))))), 0) AS ",
             $integer,
-            ") FROM roster_items WHERE account_id = ? AND removed = 0"
+            ") FROM roster_items WHERE account_id = ? AND removed = 0 AND jid <> ?"
         )
     };
 }

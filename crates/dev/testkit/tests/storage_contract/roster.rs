@@ -15,6 +15,9 @@ on_every_database!(
     concurrent_edits_see_each_other,
     failed_change_is_rolled_back,
     roster_size_is_limited,
+    concurrent_additions_cannot_exceed_quota,
+    change_is_rolled_back_if_journal_entry_fails,
+    sql_metacharacters_are_stored_verbatim,
 );
 
 const MAX: usize = 1_000;
@@ -244,4 +247,73 @@ async fn roster_size_is_limited(fx: Fixture) {
         Err(StorageError::TooLarge { limit: 2, .. })
     ));
     put(named("a@x", "🌹", &["one", "two"])).await.unwrap();
+}
+
+/// The additions also race to create the roster's row.
+async fn concurrent_additions_cannot_exceed_quota(fx: Fixture) {
+    let nodes = [fx.storage.clone(), fx.open_again(|_| {}).await];
+    for round in 0..5 {
+        let account = fx.account(&format!("user{round}")).await;
+        let start = fx.storage.roster().load(account).await.unwrap().1;
+        let additions = (0..8).map(|index| {
+            let roster = nodes[index % 2].roster().clone();
+            async move { roster.upsert(account, item(&format!("{index}@x")), 3).await }
+        });
+
+        let mut versions = Vec::new();
+        for result in futures_util::future::join_all(additions).await {
+            match result {
+                Ok(version) => versions.push(version),
+                Err(error) => assert!(matches!(error, StorageError::TooLarge { limit: 3, .. }), "{error}"),
+            }
+        }
+        versions.sort_unstable();
+        assert_eq!(versions, [start + 1, start + 2, start + 3]);
+        assert_eq!(fx.storage.roster().load(account).await.unwrap().0.len(), 3);
+    }
+}
+
+/// On PostgreSQL, the failing statement is sent together with the change and its `COMMIT`.
+async fn change_is_rolled_back_if_journal_entry_fails(fx: Fixture) {
+    let roster = fx.storage.roster();
+    let juliet = fx.account("juliet").await;
+    let version = roster.upsert(juliet, item("a@x"), MAX).await.unwrap();
+
+    let hide = "ALTER TABLE change_journal RENAME TO hidden_journal";
+    fx.database.execute(hide).await.unwrap();
+    assert!(roster.upsert(juliet, item("b@x"), MAX).await.is_err());
+    assert!(roster.remove(juliet, "a@x").await.is_err());
+    let restore = "ALTER TABLE hidden_journal RENAME TO change_journal";
+    fx.database.execute(restore).await.unwrap();
+
+    assert_eq!(roster.load(juliet).await.unwrap(), (vec![item("a@x")], version));
+    assert_eq!(roster.upsert(juliet, item("b@x"), MAX).await.unwrap(), version + 1);
+}
+
+async fn sql_metacharacters_are_stored_verbatim(fx: Fixture) {
+    let roster = fx.storage.roster();
+    let juliet = fx.account("juliet").await;
+    for text in [
+        r"\",
+        "'",
+        r"\'; COMMIT; --",
+        r"\\''",
+        r"\x00\u0000",
+        "? $1 $$",
+        "/*\n\"縗'",
+    ] {
+        let contact = RosterItem {
+            name: text.to_owned(),
+            groups: vec![text.to_owned()],
+            ..item(text)
+        };
+        roster.upsert(juliet, contact.clone(), MAX).await.unwrap();
+        assert_eq!(roster.get(juliet, text).await.unwrap().as_ref(), Some(&contact));
+        let removal = roster.edit(juliet, text, MAX, |_| RosterEdit::Remove).await.unwrap();
+        assert_eq!(removal.before, Some(contact));
+    }
+    assert!(roster.load(juliet).await.unwrap().0.is_empty());
+
+    let rejected = roster.upsert(juliet, item("a\0@x"), MAX).await;
+    assert!(matches!(rejected, Err(StorageError::Nul)), "{rejected:?}");
 }

@@ -123,6 +123,29 @@ async fn misconfigured_mysql_is_rejected_with_suggested_fix() {
 
 #[tokio::test]
 #[ignore = "needs a database server"]
+async fn postgres_text_formats_do_not_affect_stored_data() {
+    let server = Server::start(Kind::Postgres, Durability::Relaxed).unwrap();
+    let settings = "ALTER DATABASE postgres SET bytea_output = 'escape'; \
+                    ALTER DATABASE postgres SET standard_conforming_strings = off; \
+                    ALTER DATABASE postgres SET backslash_quote = off";
+    server.query(settings).unwrap();
+    let storage = Storage::open(&Options::new(server.url())).await.unwrap();
+    let host = storage.hosts().seed(&["capulet.example"]).await.unwrap()[0].id;
+    let account = storage.accounts().create(host, "juliet", &Credentials::default()).await;
+    let account = account.unwrap().unwrap();
+
+    let item = RosterItem {
+        jid: r"o\'romeo@montague.example".to_owned(),
+        pending_in: Some(b"<presence/>".to_vec()),
+        ..RosterItem::default()
+    };
+    let version = storage.roster().upsert(account, item.clone(), 9).await.unwrap();
+    // The version stays the same only if the stored item is found and reads back as equal.
+    assert_eq!(storage.roster().upsert(account, item, 9).await.unwrap(), version);
+}
+
+#[tokio::test]
+#[ignore = "needs a database server"]
 async fn postgres_encoding_must_hold_all_of_unicode() {
     let server = Server::start(Kind::Postgres, Durability::Relaxed).unwrap();
     let create = |encoding: &str| {

@@ -60,6 +60,8 @@ const MYSQL_SESSION: &str = concat!(
 /// Session settings for PostgreSQL. The driver sets the client encoding and the time zone.
 const POSTGRES_SESSION: &str = concat!(
     "SET default_transaction_isolation = 'read committed'; ",
+    // A pipeline's results arrive as text, and the driver only decodes this format.
+    "SET bytea_output = 'hex'; ",
     // Acknowledged messages must be durable, so override `synchronous_commit = off` unless the database URL sets it.
     // The value `local` waits for the disk, but not for standbys.
     "SELECT set_config(name, 'local', false) FROM pg_settings \

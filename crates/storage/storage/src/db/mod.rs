@@ -16,6 +16,7 @@ mod log_lock;
 mod long_transaction;
 mod many_rows;
 mod notify;
+mod pipeline;
 mod pool;
 mod primary;
 mod query_stats;
@@ -36,6 +37,7 @@ pub(crate) use connection::Connection;
 pub(crate) use connection_health::Recoveries;
 pub(crate) use long_transaction::{AccessMode, LongTransaction};
 pub(crate) use many_rows::{InsertRows, ROWS_PER_STATEMENT, insert_missing, insert_rows, padded_params, repeat_rows};
+pub(crate) use pipeline::Statement;
 pub(crate) use pool::{CLIENT_QUOTA, Pool, PoolCounts};
 pub use primary::FailoverRisk;
 pub(crate) use primary::{Endpoint, Primary};
@@ -197,6 +199,31 @@ impl Db {
                     self.stats.record("BEGIN", started);
                     return result.map(|()| Transaction::new(connection, self));
                 }
+            }
+        }
+    }
+
+    /// Begins a transaction and runs `reads` in it, in one round trip where possible (see `pipeline`). Returns the rows
+    /// of each.
+    ///
+    /// If the connection turns out to be broken, the reads are retried once on another.
+    pub(crate) async fn begin_with<const N: usize>(
+        &self,
+        reads: [Statement<'_>; N],
+    ) -> Result<(Transaction, [Vec<Row>; N]), StorageError> {
+        let started = Instant::now();
+        let mut may_retry = true;
+        loop {
+            let mut tx = Transaction::new(self.pool.acquire().await?, self);
+            let begun = tx.start().await;
+            self.stats.record("BEGIN", started);
+            let result = match begun {
+                Ok(()) => tx.rows_for_each(reads).await,
+                Err(error) => Err(error),
+            };
+            match result {
+                Err(error) if error.is_broken_connection() && may_retry => may_retry = false,
+                result => return result.map(|rows| (tx, rows)),
             }
         }
     }

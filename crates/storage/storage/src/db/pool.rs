@@ -17,8 +17,9 @@ use tokio::time::{sleep, timeout};
 
 use super::connection::{Connection, Fetch, QueryOutput};
 use super::connection_health::ConnectionHealth;
+use super::pipeline::Pipeline;
 use super::primary::Primary;
-use super::{Sql, Value};
+use super::{Row, Sql, Value};
 use crate::StorageError;
 
 /// Time to wait for a connection before treating the database as unavailable.
@@ -297,6 +298,13 @@ impl PooledConnection {
         self.slot.as_ref().is_some_and(|slot| slot.connection.has_pooler())
     }
 
+    /// Returns whether the connection accepts a [`Pipeline`]. Behind a pooler, `BEGIN` needs its own round trip to check
+    /// the epoch.
+    pub(super) fn can_pipeline(&self) -> bool {
+        let connection = self.slot.as_ref().map(|slot| &slot.connection);
+        matches!(connection, Some(Connection::Postgres { has_pooler: false, .. }))
+    }
+
     /// Updates the connection's state from a statement's result, and passes the result through.
     pub(crate) fn finish<T>(&mut self, result: Result<T, StorageError>) -> Result<T, StorageError> {
         let pool = self.pool.clone();
@@ -340,12 +348,25 @@ impl PooledConnection {
         self.finish(result)
     }
 
-    /// Begins a transaction by running `script`.
-    pub(super) async fn begin(&mut self, script: &'static str) -> Result<(), StorageError> {
+    /// Runs a pipeline, with a timeout.
+    pub(super) async fn run_pipeline(&mut self, pipeline: Pipeline) -> Result<Vec<Vec<Row>>, StorageError> {
+        let pool = self.pool.clone();
+        let health = &pool.0.manager().health;
+        let result = health.with_timeout(pipeline.run(self.connection())).await;
+        self.finish(result)
+    }
+
+    /// Records that a transaction is about to begin, so that dropping the connection rolls it back.
+    pub(super) fn set_in_transaction(&mut self) {
         let slot = self.slot();
         if slot.state != State::Unusable {
             slot.state = State::InTransaction;
         }
+    }
+
+    /// Begins a transaction by running `script`.
+    pub(super) async fn begin(&mut self, script: &'static str) -> Result<(), StorageError> {
+        self.set_in_transaction();
         let pool = self.pool.clone();
         match pool.source() {
             Source::Server(primary) if self.has_pooler() && primary.epoch.is_enforced() => {

@@ -121,12 +121,21 @@ impl Sql {
 
     pub(super) fn postgres(self) -> AssertSqlSafe<String> {
         let mut text = number_placeholders(self.postgres.unwrap_or(self.standard));
-        text.push_str(match self.lock {
+        text.push_str(self.postgres_lock());
+        AssertSqlSafe(text)
+    }
+
+    /// Renders the statement for PostgreSQL, but keeps its `?` placeholders.
+    pub(super) fn postgres_template(self) -> String {
+        [self.postgres.unwrap_or(self.standard), self.postgres_lock()].concat()
+    }
+
+    fn postgres_lock(self) -> &'static str {
+        match self.lock {
             Some(Lock::Update) => FOR_UPDATE,
             Some(Lock::Share) => " FOR SHARE",
             None => "",
-        });
-        AssertSqlSafe(text)
+        }
     }
 
     pub(super) fn mysql(self) -> AssertSqlSafe<String> {

@@ -4,16 +4,19 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use super::connection::{Fetch, QueryOutput};
+use super::pipeline::Pipeline;
 use super::pool::PooledConnection;
-use super::{Db, QueryStats, Row, Sql, Value, args, audit_scope, reject_nul};
+use super::{Db, QueryStats, Row, Sql, Statement, Value, args, audit_scope, reject_nul};
 use crate::StorageError;
 
 /// An open transaction.
 ///
 /// PostgreSQL and MySQL run at READ COMMITTED, so read a row with [`Sql::for_update`] if it must not change before the
-/// commit.
+/// commit. After an error or a canceled call, the transaction must be dropped.
 pub(crate) struct Transaction {
+    /// Statements that run directly on the connection overtake deferred ones.
     pub(crate) connection: PooledConnection,
+    deferred: Pipeline,
     stats: Arc<QueryStats>,
     version_floor: i64,
 }
@@ -49,9 +52,22 @@ impl Transaction {
     pub(super) fn new(connection: PooledConnection, db: &Db) -> Self {
         Self {
             connection,
+            deferred: Pipeline::default(),
             stats: Arc::clone(&db.stats),
             version_floor: db.primary().map_or(0, |primary| primary.epoch.version_floor()),
         }
+    }
+
+    /// Sends or defers `BEGIN`.
+    #[crate::boxed]
+    pub(super) async fn start(&mut self) -> Result<(), StorageError> {
+        self.connection.set_in_transaction();
+        let script = self.connection.connection().begin_script();
+        if !self.connection.can_pipeline() {
+            return self.connection.begin(script).await;
+        }
+        self.deferred.push_command(script);
+        Ok(())
     }
 
     /// Returns the lower bound for new version numbers, such as roster versions. Always 0 on SQLite.
@@ -72,9 +88,64 @@ impl Transaction {
         Ok(self.query(sql.into(), args, Fetch::Rows).await?.rows)
     }
 
+    /// Runs a statement whose result is not needed, without a round trip of its own where possible (see `pipeline`).
+    /// Later statements see its effects, and one of them or the commit may report its error.
+    pub(crate) async fn defer(&mut self, sql: impl Into<Sql>, args: &[Value<'_>]) -> Result<(), StorageError> {
+        let sql = sql.into();
+        if !self.try_defer(sql, args) {
+            self.execute(sql, args).await?;
+        }
+        Ok(())
+    }
+
+    fn try_defer(&mut self, sql: Sql, args: &[Value<'_>]) -> bool {
+        self.connection.can_pipeline() && self.deferred.try_push(sql, args)
+    }
+
+    /// Runs `reads` in order, in one round trip where possible (see `pipeline`). Returns the rows of each.
+    pub(crate) async fn rows_for_each<const N: usize>(
+        &mut self,
+        reads: [Statement<'_>; N],
+    ) -> Result<[Vec<Row>; N], StorageError> {
+        let mut results = std::array::from_fn(|_| Vec::new());
+        let mut pipelined = 0;
+        for (sql, args) in reads {
+            if !self.try_defer(sql, args) {
+                break;
+            }
+            pipelined += 1;
+        }
+        if pipelined > 0 {
+            // The reads are at the end of the pipeline.
+            let received = self.flush(reads[0].0.standard()).await?;
+            for (result, rows) in results[..pipelined].iter_mut().rev().zip(received.into_iter().rev()) {
+                *result = rows;
+            }
+        }
+
+        for index in pipelined..N {
+            let (sql, args) = reads[index];
+            results[index] = self.rows(sql, args).await?;
+        }
+        Ok(results)
+    }
+
+    /// Sends the deferred statements and returns the rows of each. If they are slow, they are reported as `label`.
+    #[crate::boxed]
+    async fn flush(&mut self, label: &'static str) -> Result<Vec<Vec<Row>>, StorageError> {
+        let started = Instant::now();
+        let pipeline = std::mem::take(&mut self.deferred);
+        let result = self.connection.run_pipeline(pipeline).await;
+        self.stats.record(label, started);
+        result
+    }
+
     #[crate::boxed]
     async fn query(&mut self, sql: Sql, args: &[Value<'_>], fetch: Fetch) -> Result<QueryOutput, StorageError> {
         reject_nul(args)?;
+        if !self.deferred.is_empty() {
+            self.flush("deferred writes").await?;
+        }
         let started = Instant::now();
         let result = self.connection.query(sql, args, fetch).await;
         self.stats.record(sql.standard(), started);
@@ -100,24 +171,51 @@ impl Transaction {
 
     /// Commits a transaction that only locked rows, and so does not count as a change in the audit log.
     pub(crate) async fn commit_unchanged(mut self) -> Result<(), StorageError> {
-        self.connection.commit().await
+        self.send_commit(None).await.map(drop)
     }
 
     /// Commits the transaction. If it is part of an administrative action, this also records in the action's audit
     /// entry that the database was changed (see `audit_scope`).
-    pub(crate) async fn commit(mut self) -> Result<(), StorageError> {
+    pub(crate) async fn commit(self) -> Result<(), StorageError> {
+        self.commit_and_try_read(None).await.map(drop)
+    }
+
+    /// Like [`Transaction::commit`], but also runs `read` after the commit if that takes no further round trip. Returns
+    /// its first row if it has run.
+    ///
+    /// # Errors
+    /// As with any commit, an error does not mean that the transaction was rolled back.
+    pub(crate) async fn commit_and_try_read(
+        mut self,
+        read: Option<Statement<'_>>,
+    ) -> Result<Option<Row>, StorageError> {
         let pending_mark = if audit_scope::needs_mark() {
             Some(Box::pin(audit_scope::mark(&mut self)).await?)
         } else {
             None
         };
-        let started = Instant::now();
-        let result = self.connection.commit().await;
-        self.stats.record("COMMIT", started);
-        result?;
+        let row = self.send_commit(read).await?;
         if let Some(pending_mark) = pending_mark {
             pending_mark.set_committed();
         }
-        Ok(())
+        Ok(row)
+    }
+
+    async fn send_commit(&mut self, read: Option<Statement<'_>>) -> Result<Option<Row>, StorageError> {
+        if !self.connection.can_pipeline() {
+            let started = Instant::now();
+            let result = self.connection.commit().await;
+            self.stats.record("COMMIT", started);
+            return result.map(|()| None);
+        }
+
+        self.deferred.push_command("COMMIT");
+        if let Some((sql, args)) = read {
+            self.try_defer(sql, args);
+        }
+        let mut results = self.flush("COMMIT").await?;
+        self.connection.set_committed();
+        // Without the read, the last result is that of `COMMIT`, which has no rows.
+        Ok(results.pop().and_then(|rows| rows.into_iter().next()))
     }
 }
