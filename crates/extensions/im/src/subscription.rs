@@ -76,7 +76,7 @@ impl Feature for Subscription {
             _ => return,
         };
         // The request may be newer than the last resync run.
-        let synced = session.account.sync_roster(cx.storage()).await;
+        let synced = session.account.sync_roster(cx.storage(), None).await;
         if synced.is_err_and(|error| error.is_transient()) {
             cx.resync().gaps.add(&session.jid, session.account.id, [gap.clone()]);
         } else if session.priority().is_some() {

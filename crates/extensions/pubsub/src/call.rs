@@ -163,12 +163,12 @@ impl RequestContext<'_> {
 
     pub(crate) async fn commit(&self, tx: PubsubTransaction) -> Result<(), StanzaError> {
         let mut pending = PendingCommit::new(self.cx, self.owner);
-        self.map_db_err(tx.commit().await)?;
+        let versions = self.map_db_err(tx.commit_and_read_versions().await)?;
 
         // A contact who gained access on another node may have read the last items just before this commit, so the
         // fan-out needs an audience that is at least as recent.
         if let Some(account) = &self.owner.account
-            && let Err(error) = sync_audience(self.cx, account).await
+            && let Err(error) = sync_audience(self.cx, account, versions).await
         {
             tracing::warn!(target: "pubsub", %error, "failed to refresh the audience; resending last items later");
             return Ok(());

@@ -10,7 +10,7 @@ use std::{
 use parking_lot::Mutex;
 use protocol::Jid;
 use router::{Account, Context, Gap, SharedGroupIndex, with_database_timeout};
-use storage::StorageError;
+use storage::{AudienceVersions, StorageError};
 use tokio::time::Instant;
 
 use crate::owner::Owner;
@@ -64,7 +64,7 @@ async fn resync_audience(cx: Context, owner: Owner) {
     cx.wait_until_active().await;
 
     let Some(account) = &owner.account else { return };
-    while sync_audience(&cx, account)
+    while sync_audience(&cx, account, None)
         .await
         .is_err_and(|error| error.is_transient())
     {
@@ -79,13 +79,24 @@ async fn resync_audience(cx: Context, owner: Owner) {
 }
 
 /// Ensures that everyone whom the database lets see `account` is either in its cached audience or gets a resync.
-pub(crate) async fn sync_audience(cx: &Context, account: &Arc<Account>) -> Result<(), StorageError> {
+///
+/// The current versions are read from the database, unless the caller has just done so and passes them as `stored`.
+pub(crate) async fn sync_audience(
+    cx: &Context,
+    account: &Arc<Account>,
+    stored: Option<AudienceVersions>,
+) -> Result<(), StorageError> {
     if cx.is_standalone() {
         return Ok(());
     }
-    account.sync_roster(cx.storage()).await?;
+    account
+        .sync_roster(cx.storage(), stored.map(|stored| stored.roster))
+        .await?;
 
-    let version = with_database_timeout(cx.storage().groups().version()).await?;
+    let version = match stored {
+        Some(stored) => stored.groups,
+        None => with_database_timeout(cx.storage().groups().version()).await?,
+    };
     let index = cx.sharing();
     if version != index.version() {
         // A refresh waits for every feature to handle the change, which must not hold up a write.

@@ -241,11 +241,12 @@ impl Account {
 
     /// Brings the cached roster up to date with the database and drops lifted blocks, even if a peer's invalidation is
     /// still in transit. If nothing has changed, this costs one query, or two if the account blocks anyone. It costs none
-    /// on a standalone node.
+    /// on a standalone node. A caller that has just read the roster version saves the first query by passing it as
+    /// `stored_version`.
     ///
     /// # Errors
     /// Fails if the database is unavailable.
-    pub async fn sync_roster(&self, storage: &Storage) -> Result<(), StorageError> {
+    pub async fn sync_roster(&self, storage: &Storage, stored_version: Option<i64>) -> Result<(), StorageError> {
         let Some(profile) = self.loaded_profile() else {
             return Ok(());
         };
@@ -255,8 +256,11 @@ impl Account {
 
         let sync = async {
             let version = profile.contacts().version();
-            let delta = storage.roster().changes_since(self.id, version).await?;
-            if delta != RosterDelta::Changes(Vec::new()) || self.has_lifted_block(profile, storage).await? {
+            let has_changed = match stored_version {
+                Some(stored_version) => stored_version != version,
+                None => storage.roster().changes_since(self.id, version).await? != RosterDelta::Changes(Vec::new()),
+            };
+            if has_changed || self.has_lifted_block(profile, storage).await? {
                 self.invalidate_profile();
             }
             if self.is_fresh() {

@@ -328,12 +328,18 @@ pub(crate) async fn mark_groups_changed(tx: &mut Transaction, account: AccountId
 impl Transaction {
     /// Locks the account's row until the transaction ends, serializing changes to its data.
     pub(crate) async fn lock_account(&mut self, account: AccountId) -> Result<(), StorageError> {
-        const LOCK: Sql = Sql::for_update("SELECT id FROM accounts WHERE id = ?");
-        match self.row(LOCK, args![account]).await? {
-            Some(_) => Ok(()),
-            None => Err(StorageError::missing_reference("the account has been deleted")),
-        }
+        check_account_locked(&self.rows(LOCK_ACCOUNT, args![account]).await?)
     }
+}
+
+/// The statement behind [`Transaction::lock_account`]. Pass its result to [`check_account_locked`].
+pub(crate) const LOCK_ACCOUNT: Sql = Sql::for_update("SELECT id FROM accounts WHERE id = ?");
+
+pub(crate) fn check_account_locked(rows: &[Row]) -> Result<(), StorageError> {
+    if rows.is_empty() {
+        return Err(StorageError::missing_reference("the account has been deleted"));
+    }
+    Ok(())
 }
 
 #[cfg(test)]

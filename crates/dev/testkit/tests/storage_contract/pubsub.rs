@@ -2,11 +2,13 @@
 
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use storage::{
     AccountId, GroupConfig, ItemStart, LastItemOwners, LastItemsQuery, NewPubsubItem, NodeOwner, NodeOwnerId,
     PubsubItem, PubsubNode, PubsubSubscription, PubsubUsage, RosterEdit, RosterItem, ShownTo, StorageError,
     Subscription,
 };
+use testkit::databases::Kind;
 
 use crate::Fixture;
 use crate::fixture::{SECOND, START};
@@ -28,6 +30,11 @@ on_every_database!(
     deleting_account_removes_nodes_and_permissions,
     deleting_host_removes_its_nodes,
     origin_usage_includes_subdomains,
+    publish_target_describes_node,
+    concurrent_publishes_keep_counters_exact,
+    concurrent_publishes_to_different_nodes_share_quota,
+    versions_are_read_after_commit,
+    small_node_is_read_with_its_items,
 );
 
 const JULIET: &str = "juliet@capulet.example";
@@ -595,4 +602,165 @@ async fn origin_usage_includes_subdomains(fx: Fixture) {
         change.items_from(&node, "spam.example", 2).await.unwrap(),
         matching[..2]
     );
+}
+
+fn new_item<'a>(id: &'a str, payload: &'a [u8]) -> NewPubsubItem<'a> {
+    NewPubsubItem {
+        id,
+        publisher: JULIET,
+        payload,
+        lifetime: None,
+    }
+}
+
+async fn publish_target_describes_node(fx: Fixture) {
+    let account = fx.account("juliet").await;
+    let juliet = account_owner(account, JULIET);
+    let pubsub = fx.storage.pubsub();
+    let target = async |name: &str, id: &str| pubsub.begin_publish(&juliet, name, JULIET, id).await.unwrap().1;
+    assert_eq!(target("a", "i").await, None);
+
+    let mut nodes = Vec::new();
+    for name in ["a", "b", "c"] {
+        let node = create(&fx, &juliet, name).await;
+        publish(&fx, &juliet, &node, "i", None).await;
+        nodes.push(node);
+    }
+    let romeo = "romeo@montague.example";
+    let mut change = pubsub.begin(&juliet).await.unwrap();
+    change.set_affiliation(&nodes[1], romeo, Some("outcast")).await.unwrap();
+    let subscribed = subscription(romeo, "subscribed");
+    change.subscribe(&nodes[2], romeo, &subscribed).await.unwrap();
+    change.commit().await.unwrap();
+
+    for (name, has_audience) in [("a", false), ("b", true), ("c", true)] {
+        let found = target(name, "i").await.unwrap();
+        assert_eq!(Some(found.node), find(&fx, &juliet, name).await);
+        assert_eq!(found.item.unwrap().publisher, "juliet@capulet.example/balcony");
+        assert_eq!(found.creator_bytes, 12);
+        assert_eq!(found.has_audience, has_audience, "{name}");
+    }
+    assert_eq!(target("a", "other").await.unwrap().item, None);
+
+    fx.storage.accounts().delete(account).await.unwrap();
+    assert!(pubsub.begin_publish(&juliet, "a", JULIET, "i").await.is_err());
+}
+
+/// A publisher that waits for the lock must see what the previous holder has added, replaced and evicted.
+async fn concurrent_publishes_keep_counters_exact(fx: Fixture) {
+    const CAPACITY: u64 = 3;
+    let storages = [fx.storage.clone(), fx.open_again(|_| {}).await];
+    for owner in [account_owner(fx.account("juliet").await, JULIET), service(&fx)] {
+        let node = create(&fx, &owner, "n").await;
+        let publish_repeatedly = async |publisher: usize| {
+            let pubsub = storages[publisher % 2].pubsub();
+            for round in 0..10 {
+                let id = (round % 5).to_string();
+                let payload = vec![b'x'; 10 * publisher + round];
+                let (mut change, target) = pubsub.begin_publish(&owner, "n", JULIET, &id).await.unwrap();
+                let target = target.unwrap();
+                assert_eq!(target.creator_bytes, target.node.bytes);
+
+                let item = new_item(&id, &payload);
+                change.replace_item(&node, &item, target.item.as_ref()).await.unwrap();
+                let count = target.node.items + u64::from(target.item.is_none());
+                let excess = count.saturating_sub(CAPACITY);
+                change.remove_oldest(&node, excess).await.unwrap();
+                change.commit().await.unwrap();
+            }
+        };
+        join_all((0..4).map(&publish_repeatedly)).await;
+
+        let items = fx
+            .storage
+            .pubsub()
+            .items(&node, ItemStart::After(0), 100)
+            .await
+            .unwrap();
+        let bytes: u64 = items.iter().map(|item| item.payload.len() as u64).sum();
+        let found = find(&fx, &owner, "n").await.unwrap();
+        assert_eq!(items.len() as u64, CAPACITY);
+        assert_eq!((found.items, found.bytes), (CAPACITY, bytes));
+        assert_eq!(ids(&items).last(), Some(&"4"));
+    }
+}
+
+async fn concurrent_publishes_to_different_nodes_share_quota(fx: Fixture) {
+    const MAX_BYTES: u64 = 20;
+    let storages = [fx.storage.clone(), fx.open_again(|_| {}).await];
+    let juliet = account_owner(fx.account("juliet").await, JULIET);
+    for index in 0..4 {
+        create(&fx, &juliet, &index.to_string()).await;
+    }
+    let fill = async |index: usize| {
+        let pubsub = storages[index % 2].pubsub();
+        let name = index.to_string();
+        for round in 0.. {
+            let id = format!("i{round}");
+            let (mut change, target) = pubsub.begin_publish(&juliet, &name, JULIET, &id).await.unwrap();
+            let target = target.unwrap();
+            if target.creator_bytes >= MAX_BYTES {
+                return;
+            }
+            let item = new_item(&id, b"x");
+            change.replace_item(&target.node, &item, None).await.unwrap();
+            change.commit().await.unwrap();
+        }
+    };
+    join_all((0..4).map(&fill)).await;
+
+    let mut change = fx.storage.pubsub().begin(&juliet).await.unwrap();
+    assert_eq!(change.usage(JULIET).await.unwrap().bytes, MAX_BYTES);
+}
+
+/// A contact who is added while a publish is in progress may have read the previous item.
+async fn versions_are_read_after_commit(fx: Fixture) {
+    let account = fx.account("juliet").await;
+    let juliet = account_owner(account, JULIET);
+    let node = create(&fx, &juliet, "n").await;
+    add_contact(&fx, account, "romeo@capulet.example", Subscription::None).await;
+    let (mut change, _) = fx
+        .storage
+        .pubsub()
+        .begin_publish(&juliet, "n", JULIET, "i")
+        .await
+        .unwrap();
+    change.replace_item(&node, &new_item("i", b"x"), None).await.unwrap();
+    if fx.kind == Kind::Postgres {
+        add_contact(&fx, account, "romeo@capulet.example", Subscription::From).await;
+        let config = GroupConfig {
+            shown_to: ShownTo::Host,
+            ..GroupConfig::default()
+        };
+        assert!(fx.storage.groups().create(fx.host, "g", &config).await.unwrap());
+    }
+
+    let versions = change.commit_and_read_versions().await.unwrap();
+    let current = storage::AudienceVersions {
+        roster: fx.storage.roster().load(account).await.unwrap().1,
+        groups: fx.storage.groups().version().await.unwrap(),
+    };
+    assert_eq!(versions, (fx.kind == Kind::Postgres).then_some(current));
+    assert_eq!(find(&fx, &juliet, "n").await.unwrap().items, 1);
+}
+
+async fn small_node_is_read_with_its_items(fx: Fixture) {
+    let juliet = account_owner(fx.account("juliet").await, JULIET);
+    let read = async |max_items: u32, max_bytes: u32| {
+        let pubsub = fx.storage.pubsub();
+        let found = pubsub.node_with_items(JULIET, "n", max_items, max_bytes).await;
+        found.unwrap().map(|(_, items)| items)
+    };
+    assert_eq!(read(3, 12).await, None);
+    let node = create(&fx, &juliet, "n").await;
+    assert_eq!(read(3, 12).await, Some(Some(Vec::new())));
+
+    for id in ["a", "b", "a"] {
+        publish(&fx, &juliet, &node, id, None).await;
+    }
+    publish(&fx, &juliet, &node, "expired", Some(Duration::from_secs(1))).await;
+    fx.time.advance(SECOND);
+    assert_eq!(ids(&read(3, 12).await.unwrap().unwrap()), ["b", "a"]);
+    assert_eq!(read(2, 12).await, Some(None));
+    assert_eq!(read(3, 11).await, Some(None));
 }

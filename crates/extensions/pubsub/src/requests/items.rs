@@ -8,7 +8,7 @@ use protocol::{
         rsm::{PageInfo, PageRequest, PageStart},
     },
 };
-use storage::{ItemStart, PubsubItem};
+use storage::{ItemStart, NodeRelation, PubsubItem};
 
 use crate::{
     call::{MAX_RESPONSE_BYTES, RequestContext},
@@ -26,6 +26,10 @@ const TAGS_BYTES: usize = 40;
 const TREE_FACTOR: usize = 6;
 /// Number of items fetched per query when a node is too large to load in full.
 const ITEM_BATCH_SIZE: u32 = 16;
+/// Maximum number of items that are loaded together with their node. Each row repeats the node's configuration.
+const MAX_PREFETCHED_ITEMS: u32 = 200;
+/// Maximum total payload size of those items.
+const MAX_PREFETCHED_BYTES: u32 = 256 * 1024;
 /// Number of IDs looked up per query.
 const ID_BATCH_SIZE: usize = 8;
 /// Maximum number of IDs per request.
@@ -39,7 +43,11 @@ pub(super) async fn run(
     max_items: Option<u32>,
     page: Option<PageRequest>,
 ) -> Result<Outcome, StanzaError> {
-    let mut node = ctx.read_node(name, Action::Read).await?;
+    let wants_all = ids.is_empty() && max_items.is_none() && page.is_none();
+    let (mut node, prefetched) = match wants_all && ctx.actor.is_owner {
+        true => read_own_node(ctx, name).await?,
+        false => (ctx.read_node(name, Action::Read).await?, None),
+    };
     if node.config.kind == NodeKind::Collection {
         return Err(unsupported("retrieve-items"));
     }
@@ -49,7 +57,10 @@ pub(super) async fn run(
         max: max_items,
         start: PageStart::Last,
     });
-    let mut items = find(ctx, &node, ids, &page).await?;
+    let mut items = match prefetched {
+        Some(items) => items,
+        None => find(ctx, &node, ids, &page).await?,
+    };
     if items.is_empty() && node.stored.items > 0 {
         // Storage returns no items if the node has changed since the access check, so check again and retry.
         node = ctx.read_node(name, Action::Read).await?;
@@ -68,6 +79,16 @@ pub(super) async fn run(
         .children_from(elements);
     let response = Element::new("pubsub", ns::PUBSUB).child(list);
     Ok(response.children_from(info.iter().map(PageInfo::to_element)).into())
+}
+
+/// Reads a node for its owner, who needs no access check. The same query returns all items if they fit in one response,
+/// which saves a query when a client fetches its bookmarks at login.
+async fn read_own_node(ctx: &RequestContext<'_>, name: &str) -> Result<(Node, Option<Vec<PubsubItem>>), StanzaError> {
+    let pubsub = ctx.cx.storage().pubsub();
+    let found = pubsub.node_with_items(&ctx.owner.stored.jid, name, MAX_PREFETCHED_ITEMS, MAX_PREFETCHED_BYTES);
+    let (stored, items) = ctx.map_db_err(found.await)?.ok_or(Condition::ItemNotFound)?;
+    let node = Node::from_stored(ctx.sender_bare_jid(), stored, &NodeRelation::default());
+    Ok((node, items.filter(|items| size(items) <= ctx.max_response_bytes())))
 }
 
 /// Converts a stored item to its wire representation.

@@ -1,5 +1,7 @@
 //! Publishing items (XEP-0060 §7.1).
 
+use std::sync::Arc;
+
 use protocol::{
     Condition, Element, StanzaError, ns,
     xep::{
@@ -7,7 +9,7 @@ use protocol::{
         pubsub::{Event, ItemReply, LastItem, NewItem, NodeFull, NodeKind, Problem, PublishedItem},
     },
 };
-use storage::{NewPubsubItem, PubsubTransaction};
+use storage::{ItemSummary, NewPubsubItem, PubsubTransaction};
 
 use super::{
     check_batch_size,
@@ -34,6 +36,17 @@ struct Item {
     xml: String,
 }
 
+/// The node to publish to, and what is known about it before any item is stored.
+struct Target {
+    node: Node,
+    /// The stored item that the request's first item replaces.
+    replaced: Option<ItemSummary>,
+    /// Total payload size of the creator's nodes, if it has been read.
+    creator_bytes: Option<u64>,
+    /// Whether [`Audience::load`] may find anyone.
+    has_audience: bool,
+}
+
 /// Publishes items atomically. `options` are preconditions on the node's configuration (§7.1.5).
 pub(super) async fn run(
     ctx: &RequestContext<'_>,
@@ -43,22 +56,21 @@ pub(super) async fn run(
 ) -> Result<Outcome, StanzaError> {
     let items = items.into_iter().map(|item| check_item(ctx, item));
     let items: Result<Vec<Item>, StanzaError> = items.collect();
-    let mut tx = ctx.begin().await?;
-    let node = match ctx.find_node(&mut tx, name).await? {
-        Some(node) => {
-            ctx.check(Action::Publish, &node)?;
-            check_options(&node, options)?;
-            node
-        }
-        None => create::auto_create(ctx, &mut tx, name, options).await?,
-    };
+    let first_item = items.as_ref().ok().and_then(|items| items.first());
+    let first_id = first_item.map_or("", |item| item.id.as_str());
+    let (mut tx, target) = begin(ctx, name, first_id, options).await?;
 
     // Report item errors only after the access check, so unauthorized senders learn nothing about the node.
     let items = items?;
-    check_node_accepts(ctx, &node, &items)?;
+    check_node_accepts(ctx, &target.node, &items)?;
     check_batch_size(items.len())?;
-    let removed = store(ctx, &mut tx, &node, &items).await?;
-    let audience = ctx.map_db_err(Audience::load(&mut tx, &node).await)?;
+    let audience = match target.has_audience {
+        true => ctx.map_db_err(Audience::load(&mut tx, &target.node).await)?,
+        false => Arc::default(),
+    };
+    let removed = store(ctx, &mut tx, &target, &items).await?;
+
+    let node = target.node;
     let bytes: usize = items.iter().map(|item| item.id.len() + item.xml.len()).sum();
     let bytes = bytes + items.len().max(1) * NOTIFICATION_BYTES;
     ctx.charge_notifications(&node, bytes.saturating_mul(audience.count()))?;
@@ -73,6 +85,38 @@ pub(super) async fn run(
     let removed = removed.into_iter().map(Event::Retracted);
     let notifications = events(ctx, &node, items).chain(removed).map(notification);
     Ok(Outcome::from(response).with_notifications(notifications))
+}
+
+/// Begins the transaction, locks or creates the node, and checks that the sender may publish to it.
+async fn begin(
+    ctx: &RequestContext<'_>,
+    name: &str,
+    first_id: &str,
+    options: Option<&Form>,
+) -> Result<(PubsubTransaction, Target), StanzaError> {
+    let pubsub = ctx.cx.storage().pubsub();
+    let sender = ctx.sender_bare_jid();
+    let (mut tx, found) = ctx.map_db_err(pubsub.begin_publish(&ctx.owner.stored, name, sender, first_id).await)?;
+    let Some(found) = found else {
+        let target = Target {
+            node: create::auto_create(ctx, &mut tx, name, options).await?,
+            replaced: None,
+            creator_bytes: None,
+            has_audience: false,
+        };
+        return Ok((tx, target));
+    };
+
+    let node = Node::from_stored(sender, found.node, &found.relation);
+    ctx.check(Action::Publish, &node)?;
+    check_options(&node, options)?;
+    let target = Target {
+        node,
+        replaced: found.item,
+        creator_bytes: Some(found.creator_bytes),
+        has_audience: found.has_audience,
+    };
+    Ok((tx, target))
 }
 
 /// Checks an item's size and generates an ID if it has none.
@@ -129,9 +173,10 @@ fn check_node_accepts(ctx: &RequestContext<'_>, node: &Node, items: &[Item]) -> 
 async fn store(
     ctx: &RequestContext<'_>,
     tx: &mut PubsubTransaction,
-    node: &Node,
+    target: &Target,
     items: &[Item],
 ) -> Result<Vec<String>, StanzaError> {
+    let node = &target.node;
     let config = &node.config;
     if !config.persists_items && config.last_item == LastItem::Never {
         return Ok(Vec::new());
@@ -140,20 +185,22 @@ async fn store(
     let capacity = item_capacity(config, ctx.settings.max_items);
     let can_manage = ctx.check(Action::Manage, node).is_ok();
     let mut count = node.stored.items;
-    for item in items {
-        let publisher = ctx.map_db_err(tx.publisher(&node.stored, &item.id).await)?;
-        match publisher {
+    for (index, item) in items.iter().enumerate() {
+        let replaced = match index {
+            0 => target.replaced.clone(),
+            _ => ctx.map_db_err(tx.item_summary(&node.stored, &item.id).await)?,
+        };
+        match &replaced {
             // A non-persistent node stores its last item only for new subscribers, so any publisher may replace it.
             _ if !config.persists_items => {}
             // Publishers must not overwrite each other's items and appear as the author.
-            Some(publisher) if !can_manage && publisher != ctx.sender_bare_jid() => {
+            Some(replaced) if !can_manage && replaced.publisher != ctx.sender_bare_jid() => {
                 return Err(Condition::Forbidden.into());
             }
-            Some(_) => {}
             None if config.node_full == NodeFull::Reject && count >= u64::from(capacity) => {
                 return Err(Problem::NodeFull.into());
             }
-            None => count += 1,
+            Some(_) | None => {}
         }
         let new = NewPubsubItem {
             id: &item.id,
@@ -161,15 +208,34 @@ async fn store(
             payload: item.xml.as_bytes(),
             lifetime: lifetime(config),
         };
-        ctx.map_db_err(tx.put_item(&node.stored, &new).await)?;
+        ctx.map_db_err(tx.replace_item(&node.stored, &new, replaced.as_ref()).await)?;
+        count += u64::from(replaced.is_none());
     }
 
-    let mut removed = ctx.evict_over_quota_items(tx, node, count, capacity).await?;
-    removed.extend(ctx.map_db_err(tx.trim(&node.stored, capacity).await)?);
-    check_quota(ctx, tx, node).await?;
+    let mut removed = Vec::new();
+    if config.persists_items {
+        removed = ctx.evict_over_quota_items(tx, node, count, capacity).await?;
+    }
     // A single-item node holds a current value, so replacing it is not a retraction.
     let should_notify = config.notifies_retract && config.node_full == NodeFull::RetractOldest && capacity > 1;
+    match count.saturating_sub(u64::from(capacity) + removed.len() as u64) {
+        0 => {}
+        _ if should_notify => removed.extend(ctx.map_db_err(tx.trim(&node.stored, capacity).await)?),
+        excess => ctx.map_db_err(tx.remove_oldest(&node.stored, excess).await)?,
+    }
+
+    if !is_known_to_fit(ctx, target, items) {
+        check_quota(ctx, tx, node).await?;
+    }
     Ok(if should_notify { removed } else { Vec::new() })
+}
+
+/// Returns whether the items are within the storage quota even if they free up no space. Only the owner qualifies,
+/// because other publishers may be subject to the quotas for strangers.
+fn is_known_to_fit(ctx: &RequestContext<'_>, target: &Target, items: &[Item]) -> bool {
+    let added: u64 = items.iter().map(|item| item.xml.len() as u64).sum();
+    let fits = |used: u64| used + added <= ctx.settings.max_bytes;
+    ctx.actor.is_owner && target.creator_bytes.is_some_and(fits)
 }
 
 /// Enforces the storage quota across all nodes with the same creator.

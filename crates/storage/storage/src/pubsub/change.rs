@@ -10,8 +10,10 @@ use jiff::Timestamp;
 
 use super::members::{AFFILIATIONS, SUBSCRIPTION_COUNT, SUBSCRIPTIONS, read_count};
 use super::{NodeOwner, NodeOwnerId, NodeRelation, Pubsub, PubsubAffiliation, PubsubNode, PubsubSubscription, node};
-use crate::StorageError;
+use crate::accounts::{LOCK_ACCOUNT, check_account_locked};
 use crate::db::{MAX_JID_BYTES, Sql, Transaction, args, checked_key};
+use crate::roster::first_version;
+use crate::{DatabaseKind, StorageError};
 
 /// Maximum length of an owner's JID, constrained by PostgreSQL's limit on index entry size.
 const MAX_OWNER_BYTES: usize = 1600;
@@ -20,10 +22,14 @@ const MAX_OWNER_BYTES: usize = 1600;
 ///
 /// Transactions on an account's PEP nodes run one at a time. On a PubSub service, only those that touch the same node
 /// wait for each other.
+///
+/// Some writes are sent together with a later call, which then reports their errors. After an error or a canceled call,
+/// the transaction must be dropped.
 pub struct PubsubTransaction {
     pub(super) tx: Transaction,
     pub(super) owner: NodeOwner,
     now: Timestamp,
+    kind: DatabaseKind,
 }
 
 /// An item to publish.
@@ -37,6 +43,23 @@ pub struct NewPubsubItem<'a> {
     pub payload: &'a [u8],
     /// Time until the item expires, or `None` if it never does.
     pub lifetime: Option<Duration>,
+}
+
+/// The publisher and size of a stored item.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ItemSummary {
+    /// Bare JID of the publisher.
+    pub publisher: String,
+    pub(super) size: i64,
+}
+
+/// The versions of the data that determines who can see an account's PEP nodes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct AudienceVersions {
+    /// The account's roster version.
+    pub roster: i64,
+    /// See [`Groups::version`](crate::Groups::version).
+    pub groups: i64,
 }
 
 /// Storage used by one creator's nodes within an account or service.
@@ -58,21 +81,33 @@ impl Pubsub {
     /// Returns [`StorageError::TooLarge`] if the owner's JID is too long.
     #[crate::boxed]
     pub async fn begin(&self, owner: &NodeOwner) -> Result<PubsubTransaction, StorageError> {
-        checked_key(
-            StaticText("the size of the PubSub owner JID in bytes"),
-            &owner.jid,
-            MAX_OWNER_BYTES,
-        )?;
-        let mut tx = self.db.begin().await?;
-        if let NodeOwnerId::Account(account) = owner.id {
-            tx.lock_account(account).await?;
-        }
-        Ok(PubsubTransaction {
+        check_owner(owner)?;
+        let tx = match owner.id {
+            NodeOwnerId::Account(account) => {
+                let key = args![account];
+                let (tx, [locked]) = self.db.begin_with([(LOCK_ACCOUNT, key.as_slice())]).await?;
+                check_account_locked(&locked)?;
+                tx
+            }
+            NodeOwnerId::Service(_) => self.db.begin().await?,
+        };
+        Ok(self.transaction(tx, owner))
+    }
+
+    /// Wraps a transaction that holds the owner's lock, if the owner is an account.
+    pub(super) fn transaction(&self, tx: Transaction, owner: &NodeOwner) -> PubsubTransaction {
+        PubsubTransaction {
             tx,
             owner: owner.clone(),
             now: self.clock.now(),
-        })
+            kind: self.db.kind(),
+        }
     }
+}
+
+pub(super) fn check_owner(owner: &NodeOwner) -> Result<(), StorageError> {
+    let label = StaticText("the size of the PubSub owner JID in bytes");
+    checked_key(label, &owner.jid, MAX_OWNER_BYTES).map(drop)
 }
 
 /// Nodes.
@@ -211,6 +246,22 @@ impl PubsubTransaction {
     }
 }
 
+macro_rules! insert_item {
+    () => {
+        "INSERT INTO pubsub_items (node_id, item_id, publisher, published_at, expires_at, size, payload) \
+         VALUES (?, ?, ?, ?, ?, ?, ?)"
+    };
+}
+
+/// A derived table of a node's oldest items. Parameters: node ID, number of items.
+macro_rules! oldest_items {
+    () => {
+        "(SELECT ordinal, size FROM pubsub_items WHERE node_id = ? ORDER BY ordinal LIMIT ?) oldest"
+    };
+}
+
+const DELETE_ITEM: &str = "DELETE FROM pubsub_items WHERE node_id = ? AND item_id = ?";
+
 /// Items.
 impl PubsubTransaction {
     /// Stores an item as the node's most recent.
@@ -219,67 +270,116 @@ impl PubsubTransaction {
     /// Returns [`StorageError::TooLarge`] if the item ID is too long.
     #[crate::boxed]
     pub async fn put_item(&mut self, node: &PubsubNode, item: &NewPubsubItem<'_>) -> Result<(), StorageError> {
-        const ADD: &str = "INSERT INTO pubsub_items (node_id, item_id, publisher, published_at, expires_at, size, \
-                           payload) VALUES (?, ?, ?, ?, ?, ?, ?)";
+        let replaced = self.item_summary(node, item.id).await?;
+        self.replace_item(node, item, replaced.as_ref()).await
+    }
+
+    /// Like [`Self::put_item`], for a caller that has already looked up the item's ID in this transaction. `replaced`
+    /// must be the result.
+    ///
+    /// # Errors
+    /// Returns [`StorageError::TooLarge`] if the item ID is too long.
+    #[crate::boxed]
+    pub async fn replace_item(
+        &mut self,
+        node: &PubsubNode,
+        item: &NewPubsubItem<'_>,
+        replaced: Option<&ItemSummary>,
+    ) -> Result<(), StorageError> {
+        // The payload cannot be pipelined with a `DELETE`, so PostgreSQL replaces the row in the same statement.
+        const ADD: Sql = Sql::per_dialect(
+            insert_item!(),
+            concat!(
+                insert_item!(),
+                " ON CONFLICT (node_id, item_id) DO UPDATE SET ordinal = excluded.ordinal, \
+                 publisher = excluded.publisher, published_at = excluded.published_at, \
+                 expires_at = excluded.expires_at, size = excluded.size, payload = excluded.payload"
+            ),
+            insert_item!(),
+        );
         let id = checked_key(StaticText("the size of the item ID in bytes"), item.id, MAX_JID_BYTES)?;
-        self.remove_item(node, id).await?;
+        if replaced.is_some() && self.kind != DatabaseKind::Postgres {
+            self.tx.execute(DELETE_ITEM, args![node.id, id]).await?;
+        }
+
         let size = i64::try_from(item.payload.len()).unwrap_or(i64::MAX);
         let expires_at = item.lifetime.map(|lifetime| crate::later(self.now, lifetime));
         let values = args![node.id, id, item.publisher, self.now, expires_at, size, item.payload];
         self.tx.execute(ADD, values).await?;
-        self.adjust_counters(node, 1, size).await
+        match replaced {
+            Some(replaced) => self.adjust_counters(node, 0, size - replaced.size).await,
+            None => self.adjust_counters(node, 1, size).await,
+        }
     }
 
     /// Removes an item. Returns whether it existed.
     #[crate::boxed]
     pub async fn remove_item(&mut self, node: &PubsubNode, id: &str) -> Result<bool, StorageError> {
-        const SIZE: &str = "SELECT size FROM pubsub_items WHERE node_id = ? AND item_id = ?";
-        const DELETE: &str = "DELETE FROM pubsub_items WHERE node_id = ? AND item_id = ?";
-        let Some(row) = self.tx.row(SIZE, args![node.id, id]).await? else {
+        let Some(item) = self.item_summary(node, id).await? else {
             return Ok(false);
         };
-        self.tx.execute(DELETE, args![node.id, id]).await?;
-        self.adjust_counters(node, -1, -row.int(0)?).await?;
+        self.tx.defer(DELETE_ITEM, args![node.id, id]).await?;
+        self.adjust_counters(node, -1, -item.size).await?;
         Ok(true)
+    }
+
+    /// Looks up an item by ID, even if it has expired.
+    #[crate::boxed]
+    pub async fn item_summary(&mut self, node: &PubsubNode, id: &str) -> Result<Option<ItemSummary>, StorageError> {
+        const FIND: &str = "SELECT publisher, size FROM pubsub_items WHERE node_id = ? AND item_id = ?";
+        let Some(row) = self.tx.row(FIND, args![node.id, id]).await? else {
+            return Ok(None);
+        };
+        Ok(Some(ItemSummary {
+            publisher: row.text(0)?,
+            size: row.int(1)?,
+        }))
     }
 
     /// Returns the bare JID of an item's publisher, or `None` if the item does not exist.
     #[crate::boxed]
     pub async fn publisher(&mut self, node: &PubsubNode, id: &str) -> Result<Option<String>, StorageError> {
-        const PUBLISHER: &str = "SELECT publisher FROM pubsub_items WHERE node_id = ? AND item_id = ?";
-        let row = self.tx.row(PUBLISHER, args![node.id, id]).await?;
-        row.map(|row| row.text(0)).transpose()
+        Ok(self.item_summary(node, id).await?.map(|item| item.publisher))
     }
 
     /// Trims a node to its newest `max_items` items. Returns the removed IDs, newest first.
     #[crate::boxed]
     pub async fn trim(&mut self, node: &PubsubNode, max_items: u32) -> Result<Vec<String>, StorageError> {
         const COUNT: &str = "SELECT item_count FROM pubsub_nodes WHERE id = ?";
-        const OLDEST: &str =
-            "SELECT item_id, size, ordinal FROM pubsub_items WHERE node_id = ? ORDER BY ordinal LIMIT ?";
-        const DELETE: &str = "DELETE FROM pubsub_items WHERE node_id = ? AND ordinal <= ?";
-        let count = self.tx.row(COUNT, args![node.id]).await?;
+        const OLDEST: &str = "SELECT item_id FROM pubsub_items WHERE node_id = ? ORDER BY ordinal LIMIT ?";
+        let count = read_count(self.tx.row(COUNT, args![node.id]).await?.as_ref())?;
         // Read only the excess items: most nodes have none, and some nodes are very large.
-        let excess = count.map_or(Ok(0), |row| row.int(0))? - i64::from(max_items);
-        if excess <= 0 {
+        let excess = count.saturating_sub(max_items.into());
+        if excess == 0 {
             return Ok(Vec::new());
         }
 
-        let oldest = self.tx.rows(OLDEST, args![node.id, excess]).await?;
-        let Some(last) = oldest.last() else {
-            return Ok(Vec::new());
-        };
-        self.tx.execute(DELETE, args![node.id, last.int(2)?]).await?;
+        let limit = i64::try_from(excess).unwrap_or(i64::MAX);
+        let oldest = self.tx.rows(OLDEST, args![node.id, limit]).await?;
+        self.remove_oldest(node, excess).await?;
+        oldest.iter().rev().map(|row| row.text(0)).collect()
+    }
 
-        let mut ids = Vec::with_capacity(oldest.len());
-        let mut bytes = 0;
-        for row in oldest.iter().rev() {
-            ids.push(row.text(0)?);
-            bytes += row.int(1)?;
-        }
-        let count = i64::try_from(ids.len()).unwrap_or(i64::MAX);
-        self.adjust_counters(node, -count, -bytes).await?;
-        Ok(ids)
+    /// Removes up to `count` of a node's oldest items. Unlike [`Self::trim`], this reads nothing.
+    #[crate::boxed]
+    pub async fn remove_oldest(&mut self, node: &PubsubNode, count: u64) -> Result<(), StorageError> {
+        const SUBTRACT: &str = concat!(
+            "UPDATE pubsub_nodes SET item_count = item_count - (SELECT COUNT(*) FROM ",
+            oldest_items!(),
+            "), item_bytes = item_bytes - (SELECT COALESCE(SUM(size), 0) FROM ",
+            oldest_items!(),
+            ") WHERE id = ?"
+        );
+        const DELETE: &str = concat!(
+            "DELETE FROM pubsub_items WHERE node_id = ? AND ordinal <= (SELECT MAX(ordinal) FROM ",
+            oldest_items!(),
+            ")"
+        );
+        let count = i64::try_from(count).unwrap_or(i64::MAX);
+        self.tx
+            .defer(SUBTRACT, args![node.id, count, node.id, count, node.id])
+            .await?;
+        self.tx.defer(DELETE, args![node.id, node.id, count]).await
     }
 
     /// Removes all items from a node.
@@ -295,7 +395,7 @@ impl PubsubTransaction {
     async fn adjust_counters(&mut self, node: &PubsubNode, items: i64, bytes: i64) -> Result<(), StorageError> {
         const ADD: &str = "UPDATE pubsub_nodes SET item_count = item_count + ?, item_bytes = item_bytes + ? \
                            WHERE id = ?";
-        self.tx.execute(ADD, args![items, bytes, node.id]).await.map(|_| ())
+        self.tx.defer(ADD, args![items, bytes, node.id]).await
     }
 }
 
@@ -407,5 +507,25 @@ impl PubsubTransaction {
     #[crate::boxed]
     pub async fn commit(self) -> Result<(), StorageError> {
         self.tx.commit().await
+    }
+
+    /// Commits the transaction. If the owner is an account and it takes no further round trip, also returns the
+    /// account's [`AudienceVersions`] as of a time after the commit.
+    #[crate::boxed]
+    pub async fn commit_and_read_versions(self) -> Result<Option<AudienceVersions>, StorageError> {
+        const VERSIONS: &str = "SELECT (SELECT version FROM rosters WHERE account_id = ?), \
+                                (SELECT value FROM counters WHERE name = 'groups')";
+        let NodeOwnerId::Account(account) = self.owner.id else {
+            return self.tx.commit().await.map(|()| None);
+        };
+        let key = args![account];
+        let read = (Sql::from(VERSIONS), key.as_slice());
+        let Some(row) = self.tx.commit_and_try_read(Some(read)).await? else {
+            return Ok(None);
+        };
+        Ok(Some(AudienceVersions {
+            roster: row.maybe_int(0)?.unwrap_or(first_version(account)),
+            groups: row.maybe_int(1)?.unwrap_or(0),
+        }))
     }
 }

@@ -2,7 +2,7 @@
 
 use jiff::Timestamp;
 
-use super::{Pubsub, PubsubNode};
+use super::{Pubsub, PubsubNode, node};
 use crate::StorageError;
 use crate::db::{Row, Value, args};
 
@@ -104,6 +104,45 @@ impl Pubsub {
         } else {
             self.db.rows(sql, values).await?.iter().map(read).collect()
         }
+    }
+
+    /// Looks up a node by name together with all its items, oldest first. The items are `None` if the node has more than
+    /// `max_items` of them, or if their payloads exceed `max_bytes`.
+    #[crate::boxed]
+    pub async fn node_with_items(
+        &self,
+        owner: &str,
+        name: &str,
+        max_items: u32,
+        max_bytes: u32,
+    ) -> Result<Option<(PubsubNode, Option<Vec<PubsubItem>>)>, StorageError> {
+        const READ: &str = concat!(
+            "SELECT ",
+            node::columns!(),
+            ", ",
+            columns!(),
+            ", item.payload FROM pubsub_nodes n LEFT JOIN pubsub_items item \
+             ON item.node_id = CASE WHEN n.item_count <= ? AND n.item_bytes <= ? THEN n.id END \
+             AND (item.expires_at IS NULL OR item.expires_at > ?) WHERE n.owner = ? AND n.name = ?"
+        );
+        let now = self.clock.content_time();
+        let values = args![i64::from(max_items), i64::from(max_bytes), now, owner, name];
+        let rows = self.db.rows(READ, values).await?;
+        let Some(first) = rows.first() else { return Ok(None) };
+        let found = PubsubNode::read(first, 0)?;
+        if found.items > u64::from(max_items) || found.bytes > u64::from(max_bytes) {
+            return Ok(Some((found, None)));
+        }
+
+        let mut items = Vec::with_capacity(rows.len());
+        for row in &rows {
+            // An empty node yields a single row with NULL item columns.
+            if row.maybe_int(node::COLUMNS)?.is_some() {
+                items.push(PubsubItem::read(row, node::COLUMNS)?);
+            }
+        }
+        items.sort_by_key(|item| item.ordinal);
+        Ok(Some((found, Some(items))))
     }
 
     /// Returns the items with the given IDs, oldest first. The result is empty if the node has changed since it was

@@ -8,6 +8,7 @@
 //! - `items`: queries for items
 //! - `members`: queries for subscriptions and affiliations
 //! - `change`: writes, in one transaction per request
+//! - `publish`: the reads at the start of a publish
 //! - `last_items`: the last published items, which are sent to a session when it becomes available
 //! - `origins`: the number of subscriptions and items that belong to one bare JID or domain
 //! - `deletion`: cleanup of expired items and deleted accounts
@@ -19,19 +20,21 @@ mod last_items;
 mod members;
 mod node;
 mod origins;
+mod publish;
 
 use std::sync::Arc;
 
 use crate::ServerClock;
 use crate::db::Db;
 
-pub use change::{NewPubsubItem, PubsubTransaction, PubsubUsage};
+pub use change::{AudienceVersions, ItemSummary, NewPubsubItem, PubsubTransaction, PubsubUsage};
 pub(crate) use deletion::{delete_nodes, purge_account_references};
 pub use items::{ItemStart, PubsubItem};
 pub use last_items::{LastItem, LastItemOwners, LastItemsQuery};
 pub use members::{PubsubAffiliation, PubsubSubscription};
 
 pub use node::{NodeOwner, NodeOwnerId, NodeRelation, PubsubNode};
+pub use publish::PublishTarget;
 
 /// Store for the PubSub nodes of all accounts and services.
 #[derive(Clone)]
