@@ -84,24 +84,26 @@ impl Feature for Devices {
     }
 
     async fn session_bound(&self, cx: &Context, session: &Arc<Session>, _data: Option<&storage::SessionData>) {
-        self.record_activity(cx, session);
+        self.record_activity(cx, session, Duration::ZERO);
     }
 
     async fn session_available(&self, cx: &Context, session: &Arc<Session>) {
         // Older clients do not identify their software at login, but their presence does.
         if session.client.software.is_none() {
-            self.record_activity(cx, session);
+            self.record_activity(cx, session, Duration::ZERO);
         }
     }
 
     async fn session_ended(&self, cx: &Context, session: &Arc<Session>) {
-        self.record_activity(cx, session);
+        // A client that reconnects logs in again right away, so let both share one write.
+        self.record_activity(cx, session, WRITE_INTERVAL);
     }
 }
 
 impl Devices {
-    /// Queues a login or logout to be written in the background, so that logins never wait for the write.
-    fn record_activity(&self, cx: &Context, session: &Session) {
+    /// Queues a login or logout to be written in the background, so that logins never wait for the write. If no
+    /// write is scheduled yet, it starts after `delay`.
+    fn record_activity(&self, cx: &Context, session: &Session, delay: Duration) {
         if session.account.is_anonymous || !self.is_enabled() {
             return;
         }
@@ -109,12 +111,15 @@ impl Devices {
             .pending_writes
             .add((session.account.id, device_activity(cx, session)), 1)
         {
-            tokio::spawn(write_batches(batches, cx.clone()));
+            tokio::spawn(write_batches(batches, cx.clone(), delay));
         }
     }
 }
 
-async fn write_batches(batches: Batches<(AccountId, DeviceActivity)>, cx: Context) {
+async fn write_batches(batches: Batches<(AccountId, DeviceActivity)>, cx: Context, delay: Duration) {
+    if !delay.is_zero() {
+        tokio::time::sleep(delay).await;
+    }
     for batch in batches {
         match cx.storage().devices().record(&batch).await {
             Ok(()) => {}

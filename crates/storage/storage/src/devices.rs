@@ -11,7 +11,7 @@ use crate::db::{
 };
 use crate::grants::{GrantHolders, RevocationScope};
 use crate::login_cache::LoginCache;
-use crate::{AccountId, Cutoff, RevocationEvent, ServerClock, StorageError};
+use crate::{AccountId, Cutoff, DatabaseKind, RevocationEvent, ServerClock, StorageError};
 
 /// Primary key of a device.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -112,13 +112,16 @@ impl Devices {
         for rows in rows.chunks(ROWS_PER_STATEMENT) {
             let values = padded_params(rows);
             let recording = async {
-                match self.db.execute(RECORD, &values).await {
+                let may_have_added = match self.upsert(&values).await {
                     // Retry once: an account was deleted mid-statement, or a peer is updating the same rows.
                     Err(error) if matches!(error, StorageError::Conflict(_)) || error.is_contention() => {
-                        self.db.execute(RECORD, &values).await?
+                        self.upsert(&values).await?
                     }
                     result => result?,
                 };
+                if !may_have_added {
+                    return Ok(());
+                }
                 let accounts: Vec<_> = rows.iter().map(|row| [row[0]]).collect();
                 self.delete_surplus(&accounts).await
             };
@@ -126,6 +129,20 @@ impl Devices {
             result = result.and(recording.await);
         }
         result
+    }
+
+    /// Runs [`RECORD`]. Returns `false` if all devices are known to have existed already, which only PostgreSQL reports.
+    async fn upsert(&self, values: &[Value<'_>]) -> Result<bool, StorageError> {
+        const RECORD_AND_FIND_NEW: &str = concat!(record!(), " RETURNING last_seen - first_seen");
+        if self.db.kind() != DatabaseKind::Postgres {
+            return self.db.execute(RECORD, values).await.map(|_| true);
+        }
+        for row in self.db.rows(RECORD_AND_FIND_NEW, values).await? {
+            if row.int(0)? == 0 {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// Evicts each account's devices in excess of [`Self::MAX_PER_ACCOUNT`]. Devices with a login token or a device
@@ -169,11 +186,15 @@ impl Devices {
              AND client NOT IN (SELECT d.client FROM devices d WHERE d.account_id = ?) GROUP BY client";
         const ADD: &str =
             "INSERT INTO devices (account_id, client, resource, first_seen, last_seen) VALUES (?, ?, '', ?, ?)";
-        for row in self
+        let unlisted = self
             .db
             .rows(UNLISTED, args![account, self.clock.now(), account])
-            .await?
-        {
+            .await?;
+        if unlisted.is_empty() {
+            return Ok(());
+        }
+
+        for row in unlisted {
             let client = row.text(0)?;
             let issued_at = row.int(1)?;
             match self
@@ -186,7 +207,7 @@ impl Devices {
                 Err(error) => return Err(error),
             }
         }
-        Ok(())
+        self.delete_surplus(&[[account.into()]]).await
     }
 
     /// Reads one of the account's devices.
@@ -242,16 +263,7 @@ impl Devices {
 /// Upserts exactly `ROWS_PER_STATEMENT` rows of device activity. Tolerates duplicates, because a shorter batch is
 /// padded by repeating its last row.
 const RECORD: Sql = Sql::with_mysql(
-    concat!(
-        "WITH used (account, client, resource, software, name, version, seen) AS (VALUES ",
-        repeat_rows!("(?, ?, ?, ?, ?, ?, ?)"),
-        ") INSERT INTO devices (account_id, client, resource, software, name, credentials_version, first_seen, last_seen) \
-         SELECT DISTINCT used.*, seen FROM used WHERE (SELECT id FROM accounts WHERE id = account) IS NOT NULL ORDER BY 1, 2 \
-         ON CONFLICT (account_id, client) DO UPDATE SET resource = excluded.resource, \
-         software = COALESCE(excluded.software, devices.software), name = COALESCE(excluded.name, devices.name), \
-         credentials_version = COALESCE(excluded.credentials_version, devices.credentials_version), \
-         last_seen = excluded.last_seen"
-    ),
+    record!(),
     concat!(
         "INSERT INTO devices (account_id, client, resource, software, name, credentials_version, first_seen, last_seen) \
          SELECT a, b, c, d, e, f, g, g FROM (",
@@ -265,6 +277,24 @@ const RECORD: Sql = Sql::with_mysql(
          last_seen = VALUES(last_seen)"
     ),
 );
+
+/// The SQLite and PostgreSQL form of [`RECORD`].
+macro_rules! record {
+    () => {
+        concat!(
+            "WITH used (account, client, resource, software, name, version, seen) AS (VALUES ",
+            repeat_rows!("(?, ?, ?, ?, ?, ?, ?)"),
+            ") INSERT INTO devices (account_id, client, resource, software, name, credentials_version, \
+             first_seen, last_seen) SELECT DISTINCT used.*, seen FROM used \
+             WHERE (SELECT id FROM accounts WHERE id = account) IS NOT NULL ORDER BY 1, 2 \
+             ON CONFLICT (account_id, client) DO UPDATE SET resource = excluded.resource, \
+             software = COALESCE(excluded.software, devices.software), name = COALESCE(excluded.name, devices.name), \
+             credentials_version = COALESCE(excluded.credentials_version, devices.credentials_version), \
+             last_seen = excluded.last_seen"
+        )
+    };
+}
+use record;
 
 impl DeviceActivity {
     /// Returns one row of bind parameters for [`RECORD`].

@@ -10,6 +10,7 @@ on_every_database!(
     device_access_requires_current_password_or_token,
     revoked_device_loses_tokens,
     devices_per_account_are_limited,
+    listing_token_holders_evicts_surplus_devices,
     old_devices_are_deleted,
     devices_of_deleted_accounts_are_skipped,
 );
@@ -163,6 +164,21 @@ async fn devices_per_account_are_limited(fx: Fixture) {
     let found = clients(&fx, juliet).await;
     assert_eq!(found.len(), 64);
     assert_eq!((found[0].as_str(), found[63].as_str()), ("0", "63"));
+}
+
+/// Otherwise clients that obtain tokens but never bind a resource could add any number of devices.
+async fn listing_token_holders_evicts_surplus_devices(fx: Fixture) {
+    let juliet = fx.account("juliet").await;
+    let uses = (0..Devices::MAX_PER_ACCOUNT).map(|number| (juliet, device_use(&number.to_string(), START - number)));
+    fx.storage.devices().record(&uses.collect::<Vec<_>>()).await.unwrap();
+    issue_token(&fx, juliet, "expiring").await;
+    assert_eq!(clients(&fx, juliet).await.len(), 65, "token holders should be exempt");
+
+    fx.database.execute("DELETE FROM tokens").await.unwrap();
+    issue_token(&fx, juliet, "next").await;
+    let found = clients(&fx, juliet).await;
+    assert_eq!(found.len(), 65);
+    assert!(!found.contains(&"63".to_owned()), "{found:?}");
 }
 
 async fn old_devices_are_deleted(fx: Fixture) {
