@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use protocol::{Jid, Kind, PresenceType, Stanza, StanzaError, ns};
+use smallvec::SmallVec;
 
 use crate::{Account, PipelinePoint, Router, RoutingState, Session, resync::presence::resend_if_moved};
 
@@ -109,7 +110,7 @@ pub(crate) fn is_from_room(stanza: &Stanza) -> bool {
 }
 
 /// Returns the peers with sessions that match `to`. Each peer determines for itself which of them are available.
-fn nodes_for(router: &Router, to: &Jid) -> Vec<u64> {
+fn nodes_for(router: &Router, to: &Jid) -> SmallVec<[u64; 2]> {
     match to.is_bare() {
         true => router.cluster_state().nodes_with_sessions(to),
         false => router

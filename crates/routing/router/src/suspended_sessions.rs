@@ -60,7 +60,7 @@ impl SessionTable {
         let request = LongestSuspended {
             account: account.bare_str().to_owned(),
         };
-        let nodes = self.cluster_state.nodes_with_sessions(account);
+        let nodes = self.cluster_state.nodes_with_sessions(account).into_vec();
         let responses = self.cluster_state.peers().call(nodes, &request, REQUEST_TIMEOUT).await;
         let candidates = responses.into_iter().filter_map(|(node, response)| {
             let SuspendedSession { generation, micros } = response.ok()??;

@@ -16,6 +16,7 @@ use arc_swap::ArcSwap;
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLockReadGuard};
 use protocol::Jid;
+use smallvec::SmallVec;
 use storage::{LogId, Storage};
 use tokio::{
     sync::{Notify, watch},
@@ -190,8 +191,8 @@ impl ClusterState {
     }
 
     /// Returns the distinct peers on which the account has sessions.
-    pub fn nodes_with_sessions(&self, account: &Jid) -> Vec<u64> {
-        let mut nodes: Vec<u64> = self
+    pub fn nodes_with_sessions(&self, account: &Jid) -> SmallVec<[u64; 2]> {
+        let mut nodes: SmallVec<_> = self
             .remote_sessions
             .sessions(account.bare_str())
             .iter()

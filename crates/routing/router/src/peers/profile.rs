@@ -64,7 +64,7 @@ async fn fetch_from_peers(account: &Account, cluster_state: &ClusterState) -> Op
         account: account.jid.as_str().to_owned(),
         account_id: account.id.get(),
     };
-    let mut nodes = cluster_state.nodes_with_sessions(&account.jid);
+    let mut nodes = cluster_state.nodes_with_sessions(&account.jid).into_vec();
     if nodes.is_empty() && cluster_state.storage.is_unavailable() {
         // Any peer may still have the profile cached from a recent session.
         nodes = cluster_state.peers().nodes();

@@ -289,7 +289,7 @@ impl Inbound {
                 .set_announced_unavailable(from, node, is_sender_unavailable);
         }
         let cx = router.context();
-        for to in to.iter().filter_map(|to| to.parse::<Jid>().ok()) {
+        for to in to.iter().filter_map(|to| self.recipient_jid(to)) {
             // Unlike a contact's presence, room presence and join errors cannot be fetched again.
             if !to.is_bare()
                 && (presence::is_from_room(&stanza) || stanza.kind.is_error())
@@ -321,6 +321,18 @@ impl Inbound {
                 _ => Box::pin(route).await,
             }
         }
+    }
+
+    /// Parses a JID from a frame. The JID of a local session or its account is reused, which avoids normalizing and
+    /// allocating it once per recipient of a broadcast.
+    fn recipient_jid(&self, text: &str) -> Option<Jid> {
+        let bare = text.split_once('/').map_or(text, |(bare, _)| bare);
+        let sessions = self.directory.sessions(bare);
+        let mut known = sessions.iter().flat_map(|session| [&session.account.jid, &session.jid]);
+        known
+            .find(|jid| jid.as_str() == text)
+            .cloned()
+            .or_else(|| text.parse().ok())
     }
 
     /// Forwards a non-contact's presence to a session that has `moved` away, because a resync only probes contacts.
