@@ -1,6 +1,7 @@
 //! Benchmarks that compare XMPP servers against a minimal-cost baseline.
 //!
 //! - [`mod@reference`][]: the main benchmark, which runs what a modern client does
+//! - [`peers`][]: the same workload on Hearth, ejabberd and Prosody
 //! - [`scale`][]: the same clients on a large cluster, through a crash and a rolling restart
 //! - [`relay`][]: the baseline, a null relay that only forwards stanzas
 //! - [`client`][]: the load generator, which works with any XMPP server
@@ -19,6 +20,7 @@ pub mod descriptors;
 mod hearth;
 pub mod histogram;
 mod machine;
+pub mod peers;
 mod ports;
 mod postgres;
 pub mod process;

@@ -7,6 +7,7 @@ mod run;
 use crate::archive::ArchiveArgs;
 use crate::cluster::{ClusterArgs, GrowthArgs};
 use crate::compare::CompareArgs;
+use crate::peers::PeersArgs;
 use crate::reference::ReferenceArgs;
 use crate::scale::{GeneratorArgs, ScaleArgs};
 use clap::{Parser, Subcommand};
@@ -23,6 +24,8 @@ pub struct Command {
 enum Subcommands {
     /// Measure what a modern client's reconnects and messages cost, on SQLite and on a PostgreSQL cluster.
     Reference(ReferenceArgs),
+    /// Run the reference workload on Hearth, ejabberd and Prosody, and check that they deliver the same stanzas.
+    Peers(PeersArgs),
     /// Hold 100,000 sessions on a cluster, kill its leader and restart its nodes, and check that nothing is lost.
     Scale(ScaleArgs),
     /// Run the null relay, a minimal server that only forwards stanzas and serves as the baseline.
@@ -48,6 +51,7 @@ impl Command {
     pub fn execute(self) -> anyhow::Result<()> {
         match self.command {
             Subcommands::Reference(reference) => reference.execute(),
+            Subcommands::Peers(peers) => peers.execute(),
             Subcommands::Scale(scale) => scale.execute(),
             Subcommands::Relay(relay) => relay.execute(),
             Subcommands::Run(run) => run.execute(),

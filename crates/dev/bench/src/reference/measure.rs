@@ -157,11 +157,11 @@ impl WorkloadArgs {
         workload::set_up(population, 1, &target, &mut keys)?;
 
         let mut driver = Driver::new(population, &target, &mut keys)?;
-        driver.idle(self.settle_time())?;
+        driver.settle(self.settle_time())?;
         let mut measurements = vec![self.measure(Operation::Login, server, &mut driver)?];
         if self.variant != Variant::Office {
             driver.warm_up().context("the warm-up failed")?;
-            driver.idle(self.settle_time())?;
+            driver.settle(self.settle_time())?;
             for operation in [
                 Operation::IdleSecond,
                 Operation::Reconnect,
@@ -190,10 +190,12 @@ impl WorkloadArgs {
         let meter = Meter::start(&server.processes)?;
 
         let started = Instant::now();
-        let count = self.perform(operation, driver).context(operation.name())?;
+        let count = self
+            .perform(operation, &server.identity, driver)
+            .context(operation.name())?;
         let elapsed = started.elapsed();
         if operation != Operation::IdleSecond {
-            driver.idle(self.settle_time())?;
+            driver.settle(self.settle_time())?;
         }
 
         let usage = meter.stop()?;
@@ -210,14 +212,14 @@ impl WorkloadArgs {
     }
 
     /// Repeats an operation and returns the number of repetitions.
-    fn perform(&self, operation: Operation, driver: &mut Driver<'_>) -> anyhow::Result<usize> {
+    fn perform(&self, operation: Operation, server: &Identity, driver: &mut Driver<'_>) -> anyhow::Result<usize> {
         let pace = |per_second: u32| Pace {
             count: usize::from(self.seconds) * per_second as usize,
             per_second,
         };
         match operation {
             Operation::Login => {
-                driver.log_in(self.variant == Variant::Office)?;
+                driver.log_in(self.variant == Variant::Office, server.sends_offline_pep)?;
                 Ok(self.population()?.sessions())
             }
             Operation::IdleSecond => {

@@ -42,6 +42,8 @@ pub(crate) struct Identity {
     pub(crate) version: String,
     /// Where the server keeps its data, such as "SQLite".
     pub(crate) storage: String,
+    /// Whether a client that logs in is sent the last PEP items of contacts who are offline (XEP-0163 §4.3.4).
+    pub(crate) sends_offline_pep: bool,
 }
 
 impl fmt::Display for Identity {
@@ -90,6 +92,7 @@ impl Server {
                 product: "Hearth".to_owned(),
                 version: nodes.setups()[0].version()?,
                 storage,
+                sends_offline_pep: true,
             },
             addresses: nodes.addresses(Security::Plain),
             processes: ServerProcesses {

@@ -1,6 +1,7 @@
 //! Renders the results of the reference workload as text, with one column per server, and compares their stanzas.
 
-use super::measure::{Measurement, Run};
+use super::measure::{Measurement, Operation, Run};
+use super::server::Identity;
 use crate::workload::Kind;
 use anyhow::ensure;
 use std::fmt::Write as _;
@@ -60,7 +61,15 @@ pub(crate) fn stanzas(runs: &[Run]) -> String {
             );
         }
     }
-    text + "* Optional stanzas, in which servers may differ.\n"
+    text.push_str("* Optional stanzas, in which servers may differ.\n");
+    for run in runs.iter().filter(|run| !run.server.sends_offline_pep) {
+        let _ = writeln!(
+            text,
+            "{} omits the PEP items of contacts who have not logged in yet.",
+            run.server
+        );
+    }
+    text
 }
 
 /// Lists up to `limit` SQL statements per server and operation, most frequent first.
@@ -103,19 +112,22 @@ pub(crate) fn ensure_same_stanzas(runs: &[Run]) -> anyhow::Result<()> {
     let mut differences = String::new();
     for results in by_operation(runs) {
         for kind in Kind::ALL.into_iter().filter(|kind| kind.is_compared()) {
-            let expected = results[0].stanzas.get(kind);
-            for (run, result) in runs.iter().zip(&results) {
-                let count = result.stanzas.get(kind);
-                if count != expected {
-                    let _ = write!(
-                        differences,
-                        "\n  {}, {}: {count} from {}, but {expected} from {}",
-                        result.operation.name(),
-                        kind.name(),
-                        run.server,
-                        runs[0].server
-                    );
-                }
+            let operation = results[0].operation;
+            let mut counts = runs
+                .iter()
+                .zip(&results)
+                .map(|(run, result)| (&run.server, result.stanzas.get(kind)))
+                .filter(|(server, _)| !is_exempt(server, operation, kind));
+            let Some((first, expected)) = counts.next() else {
+                continue;
+            };
+            for (server, count) in counts.filter(|(_, count)| *count != expected) {
+                let _ = write!(
+                    differences,
+                    "\n  {}, {}: {count} from {server}, but {expected} from {first}",
+                    operation.name(),
+                    kind.name()
+                );
             }
         }
     }
@@ -124,6 +136,11 @@ pub(crate) fn ensure_same_stanzas(runs: &[Run]) -> anyhow::Result<()> {
         "the servers delivered different stanzas, so their costs are not comparable:{differences}"
     );
     Ok(())
+}
+
+/// Returns whether a server is known to deliver fewer of these stanzas than the others.
+fn is_exempt(server: &Identity, operation: Operation, kind: Kind) -> bool {
+    !server.sends_offline_pep && operation == Operation::Login && kind == Kind::PepItem
 }
 
 /// Yields, for each operation, the results of all servers.

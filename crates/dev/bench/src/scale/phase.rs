@@ -118,6 +118,8 @@ impl<'a> Phase<'a> {
         let mut row = |label: &str, value: String| write_row(&mut text, &format!("  {label}"), [value].into_iter());
         if let Some(recovery) = recovery {
             row("seconds until all online", format!("{:.1}", recovery.as_secs_f64()));
+        }
+        if self.status.displaced > 0 {
             row("reconnected", self.status.displaced.to_string());
         }
         if self.ledger.acknowledged() > 0 {

@@ -133,9 +133,10 @@ impl Clients {
         }
     }
 
-    /// Records that `session`, which must be disconnected, has started to connect.
-    pub(super) fn on_connecting(&mut self, session: usize) {
-        let view = View::new(self.population);
+    /// Records that `session`, which must be disconnected, has started to connect. Its view counts PEP items as missing
+    /// only if it `expects_pep`.
+    pub(super) fn on_connecting(&mut self, session: usize, expects_pep: bool) {
+        let view = View::new(self.population, expects_pep);
         self.missing_facts += view.missing();
         self.logins_in_flight += 1;
 

@@ -54,11 +54,13 @@ impl<'a> Driver<'a> {
     }
 
     /// Logs in every session, either all at once or a few at a time.
-    pub(crate) fn log_in(&mut self, at_once: bool) -> anyhow::Result<()> {
+    ///
+    /// Waits for PEP items only if the server `sends_offline_pep`, since some contacts are still offline.
+    pub(crate) fn log_in(&mut self, at_once: bool, sends_offline_pep: bool) -> anyhow::Result<()> {
         let concurrency = if at_once { usize::MAX } else { LOGIN_CONCURRENCY };
         for session in 0..self.population.sessions() {
             self.wait_for("a login", |clients| clients.logins_in_flight < concurrency)?;
-            self.connect(session)?;
+            self.connect(session, sends_offline_pep)?;
         }
         self.wait_until_converged()
     }
@@ -95,7 +97,7 @@ impl<'a> Driver<'a> {
             driver.wait_for("unavailable presence", |clients| {
                 !clients.is_connected(session) && clients.missing_facts >= witnesses
             })?;
-            driver.connect(session)?;
+            driver.connect(session, true)?;
             driver.wait_until_converged()
         })
     }
@@ -147,13 +149,24 @@ impl<'a> Driver<'a> {
         self.run_until(Instant::now() + duration)
     }
 
+    /// Keeps the clients responsive until `quiet` has passed without a stanza that tells them something new.
+    pub(crate) fn settle(&mut self, quiet: Duration) -> anyhow::Result<()> {
+        loop {
+            let before = self.fleet.handler.tally.progress();
+            self.idle(quiet)?;
+            if self.fleet.handler.tally.progress() == before {
+                return Ok(());
+            }
+        }
+    }
+
     pub(crate) fn log_out(&mut self) -> anyhow::Result<()> {
         close_all(&mut self.event_loop, &mut self.fleet, self.population.sessions())
     }
 
-    fn connect(&mut self, session: usize) -> anyhow::Result<()> {
+    fn connect(&mut self, session: usize, expects_pep: bool) -> anyhow::Result<()> {
         self.fleet.connect(&mut self.event_loop, session, Goal::Managed)?;
-        self.fleet.handler.on_connecting(session);
+        self.fleet.handler.on_connecting(session, expects_pep);
         Ok(())
     }
 

@@ -160,7 +160,7 @@ impl<'a> Swarm<'a> {
             let node = self.destinations[0];
             self.fleet
                 .connect_to(&mut self.event_loop, session, Goal::Managed, node)?;
-            self.fleet.handler.on_connecting(session);
+            self.fleet.handler.on_connecting(session, true);
             self.locations.insert(session, node);
         }
         Ok(())

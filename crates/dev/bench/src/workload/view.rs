@@ -19,17 +19,21 @@ pub(super) struct View {
     population: Population,
     is_known: Vec<bool>,
     missing: usize,
+    /// Whether PEP items count as missing until they arrive.
+    expects_pep: bool,
 }
 
 impl View {
     /// Creates the view of a session that has learned nothing yet.
-    pub(super) fn new(population: Population) -> Self {
+    pub(super) fn new(population: Population, expects_pep: bool) -> Self {
         let per_contact = population.devices + population.pep_nodes;
         let size = ROOMS_PER_ACCOUNT * ROOM_SIZE + population.circle_size() * per_contact;
+        let pep_items = population.circle_size() * population.pep_nodes;
         Self {
             population,
             is_known: vec![false; size],
-            missing: size,
+            missing: if expects_pep { size } else { size - pep_items },
+            expects_pep,
         }
     }
 
@@ -43,6 +47,9 @@ impl View {
         let index = self.index(fact);
         if std::mem::replace(&mut self.is_known[index], holds) == holds {
             return false;
+        }
+        if !self.is_expected(fact) {
+            return true;
         }
         if holds {
             self.missing -= 1;
@@ -63,7 +70,11 @@ impl View {
             (0..ROOMS_PER_ACCOUNT).flat_map(|slot| (0..ROOM_SIZE).map(move |seat| Fact::Occupant { slot, seat }));
         contacts
             .chain(occupants)
-            .filter(|fact| !self.is_known[self.index(*fact)])
+            .filter(|fact| self.is_expected(*fact) && !self.is_known[self.index(*fact)])
+    }
+
+    fn is_expected(&self, fact: Fact) -> bool {
+        self.expects_pep || !matches!(fact, Fact::PepItem { .. })
     }
 
     fn index(&self, fact: Fact) -> usize {
@@ -84,12 +95,15 @@ mod tests {
 
     #[test]
     fn each_fact_is_news_once() {
-        let mut view = View::new(Population {
+        let population = Population {
             accounts: 40,
             devices: 2,
             contacts: Contacts::Ring,
             pep_nodes: 3,
-        });
+        };
+        assert_eq!(View::new(population, false).missing(), 21 * 2 + 5 * 20);
+
+        let mut view = View::new(population, true);
         let facts: Vec<Fact> = view.missing_facts().collect();
         assert_eq!(facts.len(), 21 * (2 + 3) + 5 * 20);
 

@@ -5,6 +5,7 @@
 mod archive;
 mod cluster;
 mod compare;
+mod peers;
 mod reference;
 mod scale;
 mod services;

@@ -30,10 +30,11 @@ pub(crate) use self::prerequisite::{hint, provide};
 /// Stamp file that lists the packages installed in its directory.
 const INSTALLED_LIST: &str = "installed.txt";
 
-/// Installs the extra dependencies of `cargo xtask test --full`: system packages, large Python packages and Java
-/// libraries.
+/// Installs the extra dependencies of `cargo xtask test --full`: system packages, ejabberd, large Python packages
+/// and Java libraries.
 pub(crate) fn install_full_tier(target: &Path, consent: Consent) -> Result<()> {
     system::install(consent)?;
+    programs::ejabberd(target)?;
     python::install_full_tier(target)?;
     java::install(&target.join("tools"))
 }

@@ -171,6 +171,11 @@ pub(super) fn sendxmpp(target: &Path) -> Result<()> {
         .expose(target, "sendxmpp")
 }
 
+/// Unpacks ejabberd for `bench peers`, which finds it by this name. Installing it would add a system user and services.
+pub(super) fn ejabberd(target: &Path) -> Result<()> {
+    UnpackedPackages::install(target, "ejabberd", &["ejabberd", "erlang-p1-pgsql"]).map(drop)
+}
+
 /// Provides a tool that has no runtime dependencies other than shared libraries.
 pub(super) fn utility(target: &Path, name: &str, package: &str) -> Result<()> {
     if expose_from_host(target, &[name])? {
