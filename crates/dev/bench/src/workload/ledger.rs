@@ -1,7 +1,7 @@
 //! Detects lost messages when sender and recipients are in different load generators.
 //!
-//! A message is *due* once the server has acknowledged it (XEP-0198) without bouncing it. Each generator reports the acks
-//! and receptions that it sees as [`Event`]s, which may reach the [`Ledger`] in any order.
+//! A message is *due* once the server has acknowledged it (XEP-0198) without bouncing it. Each generator reports the
+//! acks and receptions that it sees as [`Event`]s, which may reach the [`Ledger`] in any order.
 
 use crate::histogram::Histogram;
 use nix::time::{ClockId, clock_gettime};

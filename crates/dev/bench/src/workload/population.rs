@@ -1,4 +1,4 @@
-//! Who knows whom. Everything is computed from account numbers, so separate load generators agree without sharing state.
+//! Who knows whom. Everything is computed from account numbers, so load generators need not share state.
 
 use crate::client::{Accounts, SOURCE_ADDRESSES, Security, Target};
 use crate::hearth::DOMAIN;

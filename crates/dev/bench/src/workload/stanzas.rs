@@ -216,7 +216,8 @@ pub(super) fn pep_items(account: usize) -> [String; 3] {
     let device_list = format!("<list xmlns='eu.siacs.conversations.axolotl'><device id='1{account}'/></list>");
     let hash = format!("{account:040x}");
     let metadata = format!(
-        "<metadata xmlns='{avatar}'><info id='{hash}' bytes='9000' type='image/png' width='192' height='192'/></metadata>"
+        "<metadata xmlns='{avatar}'><info id='{hash}' bytes='9000' type='image/png' width='192' height='192'/>\
+         </metadata>"
     );
     let nick = format!("<nick xmlns='{nickname}'>User {account}</nick>");
     [
