@@ -45,6 +45,9 @@ pub struct ArchivedRoom {
     pub id: RoomId,
     /// Whether the results may reveal the senders' real JIDs, which are stored alongside each message.
     pub shows_real_jids: bool,
+    /// The newest message when the room authorized the query, if the room knows it. A client that has this message
+    /// has nothing to catch up on.
+    pub last_message: Option<LogId>,
 }
 
 /// Checks the server's policy rules and fetches the data needed to handle `request`.
@@ -254,6 +257,7 @@ pub(crate) fn authorize_query(
     Ok(ArchiveGrant {
         room: room_id.get(),
         shows_real_jids: privileges.may(Permission::SeeRealJids, &state.config),
+        last_message: None,
     })
 }
 
@@ -269,6 +273,7 @@ pub(crate) fn query_archive(
         jid: room.clone(),
         id: RoomId::new(grant.room),
         shows_real_jids: grant.shows_real_jids,
+        last_message: grant.last_message,
     };
     let cx = cx.clone();
     let archive = shared.archive.get().cloned();

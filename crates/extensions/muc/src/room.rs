@@ -11,6 +11,7 @@
 //! This module contains the task's lifecycle and event loop. The task always starts with a *takeover*, in which each
 //! relay sends a *report* of its occupants so that the room can be rebuilt (see `takeover`).
 
+mod archive_end;
 mod blocked;
 mod changes;
 mod demotions;
@@ -60,6 +61,7 @@ use crate::{
     visit_log::VisitTracker,
     wire::{Delivery, Payload},
 };
+use archive_end::StoredEnd;
 use demotions::Demotions;
 use durable_occupants::MissedDeliveries;
 use pending::PendingMessages;
@@ -126,6 +128,7 @@ pub(crate) struct Room {
     recent_resends: VecDeque<Provenance>,
     /// ID of the newest archived message that is no longer pending, or zero if there is none.
     last_message: LogId,
+    stored_end: StoredEnd,
     /// Messages that were accepted and are waiting for their database commit.
     pending: PendingMessages,
     /// The occupant count shown to administrators.
@@ -199,6 +202,7 @@ impl Room {
             recent_request_ids: VecDeque::new(),
             recent_resends: VecDeque::new(),
             last_message: LogId::from_raw(0),
+            stored_end: StoredEnd::before_loading(cx),
             pending: PendingMessages::default(),
             occupant_count: shared.counts.entry(jid),
             history_reservation: shared.history_budget.add_room(),

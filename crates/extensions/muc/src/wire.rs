@@ -161,6 +161,8 @@ pub(crate) struct ArchiveGrant {
     /// The room's database ID.
     pub(crate) room: i64,
     pub(crate) shows_real_jids: bool,
+    /// See [`ArchivedRoom::last_message`](crate::ArchivedRoom::last_message).
+    pub(crate) last_message: Option<LogId>,
 }
 
 /// A session on the relay's node whose place in the room is held by another session with the same full JID.
@@ -369,6 +371,7 @@ mod tests {
             archive_grant: Some(ArchiveGrant {
                 room: 3,
                 shows_real_jids: true,
+                last_message: Some(LogId::from_raw(8)),
             }),
         };
         let moved = SessionMove {

@@ -202,6 +202,7 @@ fn archive_reader<'a>(
 ) -> Archive<'a> {
     Archive {
         owner,
+        last_message: None,
         max_page_size: settings.max_page_size,
         extract_text: settings
             .has_full_text

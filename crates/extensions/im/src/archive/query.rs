@@ -3,7 +3,8 @@
 //! The caller is responsible for authorization and for sending the results. Full-text search lives in `search`.
 //!
 //! Invariant: a page never skips a message that has already been delivered to anyone. A message can be delivered before
-//! it is committed, so each query first waits for pending writes (see `Context::flush_archive`).
+//! it is committed, so each query first waits for pending writes (see `Context::flush_archive`). The exception
+//! is a catch-up from a room's newest message: rooms commit before they deliver, so the page is known to be empty.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -13,7 +14,7 @@ use protocol::{
     Condition, Element, Jid, MessageType, Stanza, StanzaError,
     xep::{
         mam::{self, Fin, Query},
-        rsm::{PageInfo, PageStart},
+        rsm::{PageInfo, PageRequest, PageStart},
     },
 };
 use router::{Context, GUARANTEED_INBOX_BYTES};
@@ -59,6 +60,9 @@ pub(super) fn read_budget() -> Budget<String> {
 /// Read access to an account's or room's archive.
 pub(super) struct Archive<'a> {
     pub(super) owner: LogOwner,
+    /// The newest message, if that is known without reading the database. It must have been current at some point after
+    /// the query arrived.
+    pub(super) last_message: Option<LogId>,
     /// Maximum number of messages in a page.
     pub(super) max_page_size: u32,
     /// Extracts a message's text for full-text search (XEP-0431). `None` if search is disabled.
@@ -151,6 +155,10 @@ impl Archive<'_> {
         payload: &Element,
     ) -> Result<ArchivePage, StanzaError> {
         let query = Query::parse(payload)?;
+        if self.is_caught_up(&query) {
+            return Ok(self.build_page(cx.storage().clock(), &query, &[], true, false, None));
+        }
+
         let unavailable = |error| cx.unavailable("reading an archive", &error);
         cx.flush_archive(self.owner, Some(reader)).await.map_err(unavailable)?;
         let archives = cx.features().find::<Archives>().ok_or(Condition::ServiceUnavailable)?;
@@ -202,6 +210,21 @@ impl Archive<'_> {
             page.fin.page.last = Some(cursor.to_string());
         }
         Ok(page)
+    }
+
+    /// Returns whether `query` only asks for the page after the newest message, as most clients do when they reconnect.
+    fn is_caught_up(&self, query: &Query) -> bool {
+        let Some(PageRequest {
+            start: PageStart::After(anchor),
+            max: None | Some(1..),
+        }) = &query.page
+        else {
+            return false;
+        };
+        // These fields can make the query fail.
+        let is_plain =
+            query.after_id.is_none() && query.before_id.is_none() && query.ids.is_empty() && query.text.is_none();
+        is_plain && parse_id(anchor).is_ok_and(|anchor| Some(anchor) == self.last_message)
     }
 
     /// Returns the IDs of the first and last messages, or `None` if the archive is empty.

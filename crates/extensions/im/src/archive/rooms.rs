@@ -121,6 +121,7 @@ async fn run_query(
     let version = Version::from_namespace(payload.ns()).ok_or(Condition::ServiceUnavailable)?;
     let row_to_message = |row: &StoredMessage| room_message(room, row);
     let mut archive = archive_reader(settings, room.id.into(), &row_to_message);
+    archive.last_message = room.last_message;
     let client = query.from.as_ref().ok_or(Condition::BadRequest)?;
     let sessions = cx.local_sessions(client);
     let session = sessions.iter().find(|session| session.jid == *client);

@@ -255,7 +255,8 @@ impl Room {
     }
 
     /// Acks an archive query and has its relay run it, so that this node's failure cannot leave it acked but unanswered.
-    pub(super) fn grant_query(&mut self, node: u64, request_number: i64, grant: ArchiveGrant) {
+    pub(super) fn grant_query(&mut self, node: u64, request_number: i64, mut grant: ArchiveGrant) {
+        grant.last_message = self.archive_end();
         let update = Update {
             acked_up_to: Some(request_number),
             archive_grant: Some(grant),

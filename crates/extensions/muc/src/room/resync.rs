@@ -11,7 +11,7 @@ use router::{Context, ResyncHandler, StaleSet, WorkGuard, async_trait};
 use storage::{Invalidation, RoomId, StorageError};
 use tokio::sync::broadcast::{self, error::RecvError};
 
-use super::Room;
+use super::{Room, StoredEnd};
 use crate::{persist, state::RoomState};
 
 /// Number of resync notices that can be queued for a busy room. A room that misses a notice assumes that it is
@@ -87,6 +87,7 @@ impl Room {
             let hats = storage.rooms().hats(room_id).await?;
             Arc::make_mut(&mut stored.state.config).hats.load_assignments(hats);
             if matches_stored(&self.state, &stored.state) {
+                self.stored_end = StoredEnd::read(&self.cx, room_id).await?;
                 return Ok(());
             }
             if stored.state.is_locked && !self.state.is_locked {

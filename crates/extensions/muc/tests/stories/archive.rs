@@ -11,9 +11,15 @@ use protocol::{
     xep::{forward, mam::Version},
 };
 use router::{Context, ResponsePermit, RoutingState, Service, async_trait};
-use testkit::{test_rooms::RoomHarness, test_router::Client};
+use storage::StoredMessage;
+use testkit::{
+    test_cluster::ClusterHarness,
+    test_rooms::{RoomHarness, accept_defaults},
+    test_router::Client,
+};
 use tokio::sync::Notify;
 
+use crate::cluster::support::join_on_node;
 use crate::support::{CRONE, FIRST, HAG, ROOM, THIRD, WICCA, change_lists, configure, coven, says};
 
 /// Sends an IQ to the room. Returns the archived messages received, and the response payload or error condition.
@@ -22,6 +28,10 @@ async fn send_query(client: &mut Client, kind: &str, payload: &str) -> (Vec<Stan
     client
         .sends(&format!("<iq type='{kind}' id='q' to='{ROOM}'>{payload}</iq>"))
         .await;
+    read_response(client)
+}
+
+fn read_response(client: &mut Client) -> (Vec<Stanza>, Result<Element, Condition>) {
     let mut results = Vec::new();
     loop {
         let stanza = client.next_stanza().expect("a response");
@@ -64,6 +74,101 @@ fn rsm(end: &Element, name: &str) -> String {
 fn bodies(messages: &[Stanza]) -> Vec<String> {
     let bodies = messages.iter().filter_map(|message| message.find("body", ns::CLIENT));
     bodies.map(Child::text).collect()
+}
+
+/// Returns the bodies of the messages after `anchor`, and the ID of the last one.
+async fn catch_up(client: &mut Client, anchor: &str) -> (Vec<String>, Option<String>) {
+    let (messages, end) = send_query(client, "set", &page(&format!("<after>{anchor}</after>"))).await;
+    let end = end.expect("the anchor is valid");
+    assert_eq!(end.get("complete"), Some("true"));
+    (bodies(&messages), (!messages.is_empty()).then(|| rsm(&end, "last")))
+}
+
+async fn newest_id(client: &mut Client) -> String {
+    let (_, end) = send_query(client, "set", &page("<max>1</max><before/>")).await;
+    rsm(&end.expect("a page"), "last")
+}
+
+/// Returns a copy of an archived message under a new ID.
+async fn copy_message(cx: &Context, id: &str) -> StoredMessage {
+    let host = cx.hosts().id("localhost").expect("the host exists");
+    let room = cx.storage().rooms().find(host, "coven").await.expect("query succeeds");
+    let owner = room.expect("the room exists").id.into();
+    let log = cx.storage().log();
+    let original = log.get(owner, id.parse().expect("an ID")).await;
+    let original = original.expect("query succeeds").expect("the message is archived");
+    log.observe(original.id);
+    StoredMessage {
+        id: log.next_id(),
+        ..original
+    }
+}
+
+#[tokio::test]
+async fn catch_up_is_empty_only_from_the_newest_message() {
+    let (_server, mut crone, _wicca, mut hag) = coven().await;
+    says(&mut crone, "<body>one</body>").await;
+    let first = newest_id(&mut hag).await;
+    assert_eq!(catch_up(&mut hag, &first).await, (vec![], None));
+
+    says(&mut crone, "<body>two</body>").await;
+    let (missed, second) = catch_up(&mut hag, &first).await;
+    assert_eq!(missed, ["two"]);
+    assert_eq!(catch_up(&mut hag, &second.expect("a page")).await, (vec![], None));
+}
+
+#[tokio::test]
+async fn catch_up_finds_message_imported_into_running_room() {
+    let (server, mut crone, _wicca, mut hag) = coven().await;
+    let cx = server.harness.router.context();
+    says(&mut crone, "<body>one</body>").await;
+    let anchor = newest_id(&mut hag).await;
+    cx.resync().run(&cx).await.expect("query succeeds");
+    server.harness.settled().await;
+
+    let copy = copy_message(&cx, &anchor).await;
+    cx.storage()
+        .log()
+        .add_backdated(vec![copy])
+        .await
+        .expect("query succeeds");
+    cx.resync().run(&cx).await.expect("query succeeds");
+    server.harness.settled().await;
+
+    assert_eq!(catch_up(&mut hag, &anchor).await.0, ["one"]);
+}
+
+#[tokio::test]
+async fn catch_up_finds_message_that_a_node_stored_before_it_joined() {
+    let cluster = ClusterHarness::standalone(2).await;
+    let _rooms = cluster.serve_rooms(Settings::default()).await;
+    cluster.join(1).await;
+    let mut alice = join_on_node(&cluster, 1, "alice").await.waiting_for_tasks();
+    alice.sends(&accept_defaults(ROOM)).await;
+    says(&mut alice, "<body>one</body>").await;
+    let anchor = newest_id(&mut alice).await;
+
+    // Stands in for the standalone node's own copy of the room.
+    let standalone = cluster.harness(2).router.context();
+    let copy = copy_message(&standalone, &anchor).await;
+    let commit = standalone.storage().log().append(copy).expect("the queue has space");
+    commit.await.expect("query succeeds");
+    cluster.join(2).await;
+    cluster.settle().await;
+    let cx = cluster.harness(1).router.context();
+
+    // The first query triggers a resync, and the second relies on it.
+    let query = page(&format!("<after>{anchor}</after>"));
+    let request = format!("<iq type='set' id='q' to='{ROOM}'>{query}</iq>");
+    for _ in 0..2 {
+        alice.skips();
+        alice.sends_without_waiting(&request).await;
+        cluster.settle().await;
+        assert_eq!(bodies(&read_response(&mut alice).0), ["one"]);
+
+        cx.resync().run(&cx).await.expect("query succeeds");
+        cluster.settle().await;
+    }
 }
 
 #[tokio::test]
@@ -475,6 +580,7 @@ async fn query_is_not_acknowledged_before_its_response() {
 testkit::across_nodes![
     every_mam_version_serves_room_archive_under_the_same_rules,
     users_who_may_join_can_read_archive_without_real_jids,
+    catch_up_is_empty_only_from_the_newest_message,
     before_cursor_returns_preceding_messages,
     pagination_returns_all_messages_in_order,
     unknown_ids_are_rejected,

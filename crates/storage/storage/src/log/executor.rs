@@ -14,7 +14,7 @@ use super::{LogOwner, Provenance, StoredMessage, postgres};
 use crate::db::{
     Connection, Db, ROWS_PER_STATEMENT, Reader, Sql, Transaction, Value, args, padded_params, repeat_rows,
 };
-use crate::{AccountId, DatabaseKind, LogId, NewEvent, StorageError};
+use crate::{AccountId, DatabaseKind, Invalidation, LogId, NewEvent, RoomId, StorageError};
 
 /// Executes SQL on behalf of the log writer.
 pub(super) struct BatchExecutor {
@@ -250,6 +250,10 @@ impl BatchExecutor {
         }
         if let Some(first) = self.reindex_from {
             tx.reindex_from(first).await?;
+            // A running room knows where its archive ends.
+            for room in room_owners(writes.messages) {
+                tx.journal(Invalidation::Room(room)).await?;
+            }
         }
         if self.is_delivery_unknown {
             tx.replication_barrier().await?;
@@ -413,4 +417,13 @@ fn last_seen_params(last_seen: &BTreeMap<AccountId, LastSeen>) -> Vec<[Value<'_>
         [Value::from(*account), (*login).into(), at.into(), status.into()]
     });
     params.collect()
+}
+
+/// Returns the rooms that own any of `messages`.
+fn room_owners(messages: &[StoredMessage]) -> BTreeSet<RoomId> {
+    let room = |message: &StoredMessage| match message.owner {
+        LogOwner::Room(id) => Some(RoomId::new(id)),
+        LogOwner::Account(_) | LogOwner::Host(_) => None,
+    };
+    messages.iter().filter_map(room).collect()
 }

@@ -1,0 +1,64 @@
+//! Tracks where the room's archive ends, so that a MAM catch-up from the newest message needs no database query.
+//!
+//! The owner knows every message that it has added itself. Two others can write to the archive:
+//!
+//! - An import or restore, which triggers a resync of the room.
+//! - A standalone node on the same database, which runs its own copy of the room. The end is therefore unknown outside a
+//!   cluster, and after a node joins it, until a resync has read the end again.
+
+use router::Context;
+use storage::{Invalidation, LogId, RoomId, StorageError};
+
+use super::Room;
+
+/// The end of the archive as last read from the database.
+pub(super) struct StoredEnd {
+    /// ID of the newest message, unless `Room::last_message` already covers it.
+    last_message: Option<LogId>,
+    /// The cluster's members just before the read.
+    members: Vec<u64>,
+}
+
+impl StoredEnd {
+    /// Creates the end for a room that is about to load its newest messages.
+    pub(super) fn before_loading(cx: &Context) -> Self {
+        Self {
+            last_message: None,
+            members: members(cx),
+        }
+    }
+
+    pub(super) async fn read(cx: &Context, room: RoomId) -> Result<Self, StorageError> {
+        let members = members(cx);
+        let ends = cx.storage().log().archive_ends(room.into()).await?;
+        Ok(Self {
+            last_message: ends.map(|ends| ends.last),
+            members,
+        })
+    }
+}
+
+impl Room {
+    /// Returns the ID of the newest message in the archive, or `None` if there is none or the room cannot be sure.
+    pub(super) fn archive_end(&self) -> Option<LogId> {
+        let room_id = self.room_id?;
+        let may_have_copies = self.cx.is_standalone() && self.cx.storage().kind().is_shared();
+        if may_have_copies || !self.claim.is_valid() {
+            return None;
+        }
+        let is_known = |member: &u64| self.stored_end.members.contains(member);
+        if !members(&self.cx).iter().all(is_known) {
+            self.cx.resync().request(Invalidation::Room(room_id));
+            return None;
+        }
+
+        let last_message = Some(self.last_message).filter(|id| id.raw() != 0);
+        last_message.max(self.stored_end.last_message)
+    }
+}
+
+fn members(cx: &Context) -> Vec<u64> {
+    let mut members = cx.nodes();
+    members.push(cx.node());
+    members
+}
