@@ -39,7 +39,11 @@ pub(crate) struct NewRoom {
 pub(crate) async fn create(cx: &Context, shared: &Shared, jid: &Jid, creator: &Jid) -> Result<NewRoom, StanzaError> {
     let settings = shared.settings.load_full();
     let service = shared.service_at(cx, jid.domain()).ok_or_else(no_such_room)?;
-    let is_admin = is_administrator(cx, service.host, creator).await?;
+    let (is_admin, reservation) = tokio::join!(
+        is_administrator(cx, service.host, creator),
+        check_reservation(cx, service.clone(), jid, creator, &settings),
+    );
+    let is_admin = is_admin?;
     let account = cx.find_account(&creator.to_bare()).await;
     let account = account.map_err(|error| cx.unavailable("looking up an account", &error))?;
     // Guests get a new JID at each login and would evade any quota, so they do not count as local users.
@@ -63,7 +67,7 @@ pub(crate) async fn create(cx: &Context, shared: &Shared, jid: &Jid, creator: &J
         ));
     }
 
-    check_reservation(cx, service.clone(), jid, creator, &settings).await?;
+    reservation?;
     cx.check_new_room(creator, jid).await?;
     let is_trusted = cx.trust_policy().is_allowlisted(creator) || cx.trust_policy().is_component(creator);
     if is_admin || is_trusted {

@@ -128,7 +128,7 @@ impl Rooms {
 /// Inserts or updates an affiliation.
 pub(super) async fn put(tx: &mut Transaction, room: RoomId, affiliation: &RoomAffiliation) -> Result<(), StorageError> {
     const PUT: Sql = upsert!("(?, ?, ?, ?, ?, ?, ?)");
-    tx.execute(PUT, &row(room, affiliation)?).await.map(|_| ())
+    tx.defer(PUT, &row(room, affiliation)?).await
 }
 
 fn row(room: RoomId, affiliation: &RoomAffiliation) -> Result<[Value<'_>; 7], StorageError> {

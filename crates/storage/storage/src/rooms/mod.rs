@@ -212,9 +212,8 @@ impl Rooms {
         owner: &str,
         config: &RoomConfig,
     ) -> Result<Option<RoomId>, StorageError> {
-        const TOMBSTONE: &str = "SELECT id FROM rooms WHERE host_id = ? AND name = ? AND destroyed_at IS NOT NULL";
+        const FIND: &str = "SELECT id, destroyed_at FROM rooms WHERE host_id = ? AND name = ?";
         const DELETE: &str = "DELETE FROM rooms WHERE host_id = ? AND name = ? AND destroyed_at IS NOT NULL";
-        const SELECT_ID: &str = "SELECT id FROM rooms WHERE host_id = ? AND name = ?";
         const ADD: &str = "INSERT INTO rooms (host_id, name, title, title_folded, settings, creator, is_public, \
                            is_persistent, is_locked, created_at) VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?)";
         let service = service.into();
@@ -224,16 +223,23 @@ impl Rooms {
         let creator = checked_key(StaticText("the size of the JID in bytes"), owner, MAX_JID_BYTES)?;
         let title_folded = config.title.to_lowercase();
 
-        if let Some(row) = self.db.row(TOMBSTONE, args![host.get(), name]).await? {
+        let key = args![host.get(), name];
+        let (mut tx, [found]) = self.db.begin_with([(FIND.into(), key)]).await?;
+        if let Some(row) = found.first() {
+            if row.maybe_int(1)?.is_none() {
+                return Ok(None);
+            }
+            drop(tx);
             // Deleting the tombstone first would orphan the old room's messages.
             self.clear(RoomId(row.int(0)?)).await?;
+
+            tx = self.db.begin().await?;
+            tx.execute(DELETE, key).await?;
+            if tx.row(FIND, key).await?.is_some() {
+                return Ok(None);
+            }
         }
 
-        let mut tx = self.db.begin().await?;
-        tx.execute(DELETE, args![host.get(), name]).await?;
-        if tx.row(SELECT_ID, args![host.get(), name]).await?.is_some() {
-            return Ok(None);
-        }
         let values = args![
             host.get(),
             name,
@@ -248,7 +254,7 @@ impl Rooms {
         ];
         tx.execute(ADD, values).await?;
 
-        let row = tx.row(SELECT_ID, args![host.get(), name]).await?;
+        let row = tx.row(FIND, key).await?;
         let row = row.ok_or_else(|| StorageError::corrupt("room not found immediately after creation"))?;
         let id = RoomId(row.int(0)?);
         affiliations::put(&mut tx, id, &RoomAffiliation::new(owner, "owner")).await?;
