@@ -27,7 +27,7 @@ const MAX_SQL_CHARS: usize = 140;
 
 /// What one operation costs all nodes together.
 pub(crate) struct Cost {
-    operation: &'static str,
+    pub(crate) operation: &'static str,
     /// Includes `BEGIN`, `COMMIT` and deferred writes.
     pub(crate) statements: Vec<String>,
     /// Sequential database round trips until the clients have received what they were waiting for.

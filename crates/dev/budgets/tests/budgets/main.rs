@@ -25,6 +25,8 @@ use world::World;
 
 /// Unoptimized builds need a large stack to start a server.
 const STACK_BYTES: usize = 64 << 20;
+/// A hard limit, which regenerating the snapshot does not lift. Recovery from an outage is bound by reconnects.
+const MAX_RECONNECT_STATEMENTS: usize = 15;
 
 #[test]
 #[ignore = "needs a database server"]
@@ -32,6 +34,10 @@ fn costs_match_snapshot() -> Result<()> {
     // A new thread has not drawn its hash seeds yet.
     let measuring = thread::Builder::new().stack_size(STACK_BYTES).spawn(measure)?;
     let (mut costs, periodic_work) = measuring.join().expect("the measurement panicked")?;
+
+    let reconnect = costs.iter().find(|cost| cost.operation == "reconnect");
+    let statements = &reconnect.expect("the workload has a reconnect").statements;
+    assert!(statements.len() <= MAX_RECONNECT_STATEMENTS, "{statements:#?}");
 
     let committed = fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/budgets.txt")).unwrap_or_default();
     for cost in &mut costs {
