@@ -375,11 +375,18 @@ impl PubsubTransaction {
             oldest_items!(),
             ")"
         );
+        // MariaDB cannot use the subquery as a range bound, and would lock other nodes' items as it scans them.
+        const DELETE_ON_MYSQL: &str = "DELETE FROM pubsub_items WHERE node_id = ? ORDER BY ordinal LIMIT ?";
         let count = i64::try_from(count).unwrap_or(i64::MAX);
         self.tx
             .defer(SUBTRACT, args![node.id, count, node.id, count, node.id])
             .await?;
-        self.tx.defer(DELETE, args![node.id, node.id, count]).await
+        match self.kind {
+            DatabaseKind::Mysql => self.tx.defer(DELETE_ON_MYSQL, args![node.id, count]).await,
+            DatabaseKind::Sqlite | DatabaseKind::Postgres => {
+                self.tx.defer(DELETE, args![node.id, node.id, count]).await
+            }
+        }
     }
 
     /// Removes all items from a node.
