@@ -33,6 +33,7 @@ on_every_database!(
     publish_target_describes_node,
     concurrent_publishes_keep_counters_exact,
     concurrent_publishes_to_different_nodes_share_quota,
+    eviction_does_not_wait_for_other_nodes,
     versions_are_read_after_commit,
     small_node_is_read_with_its_items,
 );
@@ -713,6 +714,33 @@ async fn concurrent_publishes_to_different_nodes_share_quota(fx: Fixture) {
     assert_eq!(change.usage(JULIET).await.unwrap().bytes, MAX_BYTES);
 }
 
+/// MariaDB scans the whole table, locking as it goes, unless it can tell where the oldest items end.
+async fn eviction_does_not_wait_for_other_nodes(fx: Fixture) {
+    if fx.kind == Kind::Sqlite {
+        // SQLite has a single writer.
+        return;
+    }
+    let pubsub = fx.storage.pubsub();
+    let juliet = account_owner(fx.account("juliet").await, JULIET);
+    let full = create(&fx, &juliet, "full").await;
+    let other = create(&fx, &service(&fx), "other").await;
+    let mut fill = pubsub.begin(&juliet).await.unwrap();
+    for id in 0..100 {
+        fill.put_item(&full, &new_item(&id.to_string(), b"x")).await.unwrap();
+    }
+    fill.commit().await.unwrap();
+
+    let mut unrelated = pubsub.begin(&service(&fx)).await.unwrap();
+    unrelated.put_item(&other, &new_item("i", b"x")).await.unwrap();
+    let mut eviction = pubsub.begin(&juliet).await.unwrap();
+    eviction.remove_oldest(&full, 1).await.unwrap();
+    eviction.commit().await.unwrap();
+    unrelated.commit().await.unwrap();
+
+    let remaining = all_item_ids(&fx, &full).await;
+    assert_eq!((remaining.len(), remaining[0].as_str()), (99, "1"));
+}
+
 /// A contact who is added while a publish is in progress may have read the previous item.
 async fn versions_are_read_after_commit(fx: Fixture) {
     let account = fx.account("juliet").await;
@@ -760,7 +788,8 @@ async fn small_node_is_read_with_its_items(fx: Fixture) {
     }
     publish(&fx, &juliet, &node, "expired", Some(Duration::from_secs(1))).await;
     fx.time.advance(SECOND);
-    assert_eq!(ids(&read(3, 12).await.unwrap().unwrap()), ["b", "a"]);
-    assert_eq!(read(2, 12).await, Some(None));
-    assert_eq!(read(3, 11).await, Some(None));
+    // Each of the three items comes with a copy of the configuration, and both have four bytes.
+    assert_eq!(ids(&read(3, 24).await.unwrap().unwrap()), ["b", "a"]);
+    assert_eq!(read(2, 24).await, Some(None));
+    assert_eq!(read(3, 23).await, Some(None));
 }

@@ -26,10 +26,10 @@ const TAGS_BYTES: usize = 40;
 const TREE_FACTOR: usize = 6;
 /// Number of items fetched per query when a node is too large to load in full.
 const ITEM_BATCH_SIZE: u32 = 16;
-/// Maximum number of items that are loaded together with their node. Each row repeats the node's configuration.
+/// Maximum number of items that are loaded together with their node.
 const MAX_PREFETCHED_ITEMS: u32 = 200;
-/// Maximum total payload size of those items.
-const MAX_PREFETCHED_BYTES: u32 = 256 * 1024;
+/// Maximum total size of those items, each of which comes with a copy of the node's configuration.
+const MAX_PREFETCHED_BYTES: u32 = 512 * 1024;
 /// Number of IDs looked up per query.
 const ID_BATCH_SIZE: usize = 8;
 /// Maximum number of IDs per request.

@@ -107,7 +107,7 @@ impl Pubsub {
     }
 
     /// Looks up a node by name together with all its items, oldest first. The items are `None` if the node has more than
-    /// `max_items` of them, or if their payloads exceed `max_bytes`.
+    /// `max_items` of them, or if the result would exceed `max_bytes`. It repeats the node's configuration for every item.
     #[crate::boxed]
     pub async fn node_with_items(
         &self,
@@ -122,7 +122,8 @@ impl Pubsub {
             ", ",
             columns!(),
             ", item.payload FROM pubsub_nodes n LEFT JOIN pubsub_items item \
-             ON item.node_id = CASE WHEN n.item_count <= ? AND n.item_bytes <= ? THEN n.id END \
+             ON item.node_id = CASE WHEN n.item_count <= ? \
+             AND n.item_bytes + n.item_count * OCTET_LENGTH(n.config) <= ? THEN n.id END \
              AND (item.expires_at IS NULL OR item.expires_at > ?) WHERE n.owner = ? AND n.name = ?"
         );
         let now = self.clock.content_time();
@@ -130,7 +131,8 @@ impl Pubsub {
         let rows = self.db.rows(READ, values).await?;
         let Some(first) = rows.first() else { return Ok(None) };
         let found = PubsubNode::read(first, 0)?;
-        if found.items > u64::from(max_items) || found.bytes > u64::from(max_bytes) {
+        let bytes = found.bytes + found.items * found.config.len() as u64;
+        if found.items > u64::from(max_items) || bytes > u64::from(max_bytes) {
             return Ok(Some((found, None)));
         }
 
