@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::db::{Db, MAX_JID_BYTES, Row, Sql, Statement, Transaction, args, checked_key};
 use crate::roster_row::{columns, insert, row};
-use crate::{AccountId, Invalidation, ListQuota, StorageError};
+use crate::{AccountId, DatabaseKind, Invalidation, ListQuota, StorageError};
 
 /// Subscription state of a contact (RFC 6121 §2.1.2.5).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -218,8 +218,7 @@ impl Roster {
         let LockedRoster {
             version: previous_version,
             item: before,
-            other_items,
-            other_bytes,
+            others,
         } = locked;
 
         let edit = decide(before.as_ref());
@@ -247,13 +246,18 @@ impl Roster {
             });
         }
 
-        if let Some(item) = &after {
-            let has_grown = item.size() > before.as_ref().map_or(0, RosterItem::size);
+        let [size_before, size_after] = [&before, &after].map(|item| item.as_ref().map_or(0, RosterItem::size));
+        let has_grown = size_after > size_before;
+        if before.is_none() || has_grown {
+            let [other_items, other_bytes] = match others {
+                Some(others) => others,
+                None => read_size(&tx.rows(OTHERS, args![account, jid]).await?)?,
+            };
             let quota = ListQuota {
                 items: if before.is_none() { quota.items } else { usize::MAX },
                 bytes: if has_grown { quota.bytes } else { usize::MAX },
             };
-            quota.check_size([other_items + 1, other_bytes + item.size()], QUOTA_LABELS)?;
+            quota.check_size([other_items + 1, other_bytes + size_after], QUOTA_LABELS)?;
         }
 
         let version = next_version(&mut tx, account, previous_version).await?;
@@ -279,29 +283,45 @@ impl Roster {
         })
     }
 
-    /// Begins a transaction that locks the roster, and reads everything that an edit of the item `jid` depends on.
+    /// Begins a transaction that locks the roster, and reads what an edit of the item `jid` depends on.
     #[crate::boxed]
     async fn lock(&self, account: AccountId, jid: &str) -> Result<(Transaction, LockedRoster), StorageError> {
         const LOCK: Sql = Sql::for_update("SELECT version FROM rosters WHERE account_id = ?");
-        const OTHERS: Sql = Sql::with_mysql(size!("bigint"), size!("SIGNED"));
+        // These must be separate statements, or the reads would use a snapshot from before the wait for the lock.
+        let roster_key = args![account];
+        let item_key = args![account, jid];
+        let lock: Statement<'_> = (LOCK, roster_key);
+        let get: Statement<'_> = (GET.into(), item_key);
+
+        // Most edits do not need the size of the other items, so read it ahead only where that saves a round trip.
+        if self.db.kind() == DatabaseKind::Postgres {
+            let (tx, [roster, item, others]) = self.begin_locked(account, [lock, get, (OTHERS, item_key)]).await?;
+            Ok((tx, LockedRoster::read(&roster, &item, Some(read_size(&others)?))?))
+        } else {
+            let (tx, [roster, item]) = self.begin_locked(account, [lock, get]).await?;
+            Ok((tx, LockedRoster::read(&roster, &item, None)?))
+        }
+    }
+
+    /// Begins a transaction with `reads`, the first of which locks the roster. Creates the roster if there is none.
+    async fn begin_locked<const N: usize>(
+        &self,
+        account: AccountId,
+        reads: [Statement<'_>; N],
+    ) -> Result<(Transaction, [Vec<Row>; N]), StorageError> {
         const ADD: Sql = Sql::with_mysql(
             "INSERT INTO rosters (account_id, version, floor_version) VALUES (?, ?, ?) \
              ON CONFLICT (account_id) DO NOTHING",
             "INSERT INTO rosters (account_id, version, floor_version) VALUES (?, ?, ?) \
              ON DUPLICATE KEY UPDATE version = version",
         );
-        let roster_key = args![account];
-        let item_key = args![account, jid];
-        // These must be separate statements, or the reads would use a snapshot from before the wait for the lock.
-        let reads: [Statement<'_>; 3] = [(LOCK, roster_key), (GET.into(), item_key), (OTHERS, item_key)];
-
         let (mut tx, mut results) = self.db.begin_with(reads).await?;
         if results[0].is_empty() {
             tx.defer(ADD, args![account, first_version(account), first_version(account)])
                 .await?;
             results = tx.rows_for_each(reads).await?;
         }
-        Ok((tx, LockedRoster::read(&results)?))
+        Ok((tx, results))
     }
 }
 
@@ -309,27 +329,32 @@ impl Roster {
 struct LockedRoster {
     version: i64,
     item: Option<RosterItem>,
-    /// Number of items, excluding this one.
-    other_items: usize,
-    /// Total [`RosterItem::size`] of those items.
-    other_bytes: usize,
+    /// The result of [`OTHERS`], if it has been read.
+    others: Option<[usize; 2]>,
 }
 
 impl LockedRoster {
-    fn read([roster, item, others]: &[Vec<Row>; 3]) -> Result<Self, StorageError> {
-        let (Some(roster), Some(others)) = (roster.first(), others.first()) else {
+    fn read(roster: &[Row], item: &[Row], others: Option<[usize; 2]>) -> Result<Self, StorageError> {
+        let Some(roster) = roster.first() else {
             return Err(StorageError::corrupt("roster not found immediately after creation"));
-        };
-        let size = |column| {
-            usize::try_from(others.int(column)?).map_err(|_| StorageError::corrupt("roster size is out of range"))
         };
         Ok(Self {
             version: roster.int(0)?,
             item: item.first().map(|row| RosterItem::read(row, 0)).transpose()?,
-            other_items: size(0)?,
-            other_bytes: size(1)?,
+            others,
         })
     }
+}
+
+/// Selects the number and total size of a roster's items, except for one JID.
+const OTHERS: Sql = Sql::with_mysql(size!("bigint"), size!("SIGNED"));
+
+fn read_size(rows: &[Row]) -> Result<[usize; 2], StorageError> {
+    let column = |index| {
+        let value = rows.first().map_or(Ok(0), |row| row.int(index))?;
+        usize::try_from(value).map_err(|_| StorageError::corrupt("roster size is out of range"))
+    };
+    Ok([column(0)?, column(1)?])
 }
 
 const GET: &str = concat!(
