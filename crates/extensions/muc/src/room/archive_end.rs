@@ -4,7 +4,8 @@
 //!
 //! - An import or restore, which triggers a resync of the room.
 //! - A standalone node on the same database, which runs its own copy of the room. The end is therefore unknown outside a
-//!   cluster, and after a node joins it, until a resync has read the end again.
+//!   cluster, and after a node joins it, until a resync has read the end again. While clustering is being enabled, the
+//!   owner overlooks the messages of a node that has yet to join, just as its occupants do.
 
 use router::Context;
 use storage::{Invalidation, LogId, RoomId, StorageError};

@@ -5,7 +5,7 @@
 //! module, a `(u64, i64)` pair is the node ID and request number to ack.
 
 use protocol::{Children, Condition, Jid, PresenceType, Stanza, StanzaError};
-use storage::{LogId, RoomId, StorageError};
+use storage::{Invalidation, LogId, RoomId, StorageError};
 
 use super::{Room, requests::no_such_room};
 use crate::{
@@ -105,7 +105,13 @@ impl Room {
                 Condition::ResourceConstraint,
                 "the server's database is overloaded; try again later",
             ),
-            error => self.cx.unavailable("storing a room change", &error),
+            error => {
+                // Part of the change may have been stored.
+                if let Some(room_id) = self.room_id {
+                    self.cx.resync().request(Invalidation::Room(room_id));
+                }
+                self.cx.unavailable("storing a room change", &error)
+            }
         }
     }
 
