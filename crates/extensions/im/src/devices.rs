@@ -84,26 +84,24 @@ impl Feature for Devices {
     }
 
     async fn session_bound(&self, cx: &Context, session: &Arc<Session>, _data: Option<&storage::SessionData>) {
-        self.record_activity(cx, session, Duration::ZERO);
+        self.record_activity(cx, session);
     }
 
     async fn session_available(&self, cx: &Context, session: &Arc<Session>) {
         // Older clients do not identify their software at login, but their presence does.
         if session.client.software.is_none() {
-            self.record_activity(cx, session, Duration::ZERO);
+            self.record_activity(cx, session);
         }
     }
 
     async fn session_ended(&self, cx: &Context, session: &Arc<Session>) {
-        // A client that reconnects logs in again right away, so let both share one write.
-        self.record_activity(cx, session, WRITE_INTERVAL);
+        self.record_activity(cx, session);
     }
 }
 
 impl Devices {
-    /// Queues a login or logout to be written in the background, so that logins never wait for the write. If no
-    /// write is scheduled yet, it starts after `delay`.
-    fn record_activity(&self, cx: &Context, session: &Session, delay: Duration) {
+    /// Queues a login or logout to be written in the background, so that logins never wait for the write.
+    fn record_activity(&self, cx: &Context, session: &Session) {
         if session.account.is_anonymous || !self.is_enabled() {
             return;
         }
@@ -111,15 +109,12 @@ impl Devices {
             .pending_writes
             .add((session.account.id, device_activity(cx, session)), 1)
         {
-            tokio::spawn(write_batches(batches, cx.clone(), delay));
+            tokio::spawn(write_batches(batches, cx.clone()));
         }
     }
 }
 
-async fn write_batches(batches: Batches<(AccountId, DeviceActivity)>, cx: Context, delay: Duration) {
-    if !delay.is_zero() {
-        tokio::time::sleep(delay).await;
-    }
+async fn write_batches(batches: Batches<(AccountId, DeviceActivity)>, cx: Context) {
     for batch in batches {
         match cx.storage().devices().record(&batch).await {
             Ok(()) => {}
