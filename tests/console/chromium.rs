@@ -32,6 +32,8 @@ use crate::fixture::PASSWORD;
 /// Timeout for content to appear, with headroom for a busy machine.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// File with the output of chromedriver and the browser.
+const DRIVER_LOG: &str = "driver.log";
 /// Script that returns the horizontal overflow of the page or its scrollable main area, in pixels.
 const HORIZONTAL_OVERFLOW: &str = "
     const parts = Array.from(document.querySelectorAll('html, main'));
@@ -141,7 +143,7 @@ impl Chromium {
     }
 
     async fn start_in(directory: TempDir) -> Result<Self> {
-        let log = directory.path().join("driver.log");
+        let log = directory.path().join(DRIVER_LOG);
         let mut command = Command::new(Prerequisite::Browser.program("chromedriver")?);
         // The browser then inherits the driver's output pipe, so `Driver` can wait for all of its processes.
         command.arg("--enable-chrome-logs");
@@ -178,6 +180,13 @@ impl Chromium {
 
     fn count_action(&self) {
         self.actions.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// Returns what the pages have written to the browser's console.
+    pub(crate) fn console_output(&self) -> Result<String> {
+        let log = fs::read_to_string(self.directory.path().join(DRIVER_LOG))?;
+        let lines: Vec<&str> = log.lines().filter(|line| line.contains(":CONSOLE")).collect();
+        Ok(lines.join("\n"))
     }
 
     pub(crate) async fn close(self) -> Result<()> {

@@ -332,7 +332,7 @@ impl Tunnel {
         Ok(Self { address, cut })
     }
 
-    /// Closes all current connections while still accepting new ones.
+    /// Closes all current connections while still accepting new ones. They forward nothing that is sent afterward.
     fn cut(&self) {
         self.cut.send_replace(());
     }
@@ -343,8 +343,9 @@ async fn relay(mut browser: TcpStream, server: SocketAddr, mut cut: watch::Recei
         return;
     };
     tokio::select! {
-        _ = copy_bidirectional(&mut browser, &mut server) => {}
+        biased;
         _ = cut.changed() => {}
+        _ = copy_bidirectional(&mut browser, &mut server) => {}
     }
 }
 
@@ -394,9 +395,21 @@ async fn client_resumes_session_after_disconnect_and_reload() -> Result<()> {
     browser.until("Before the cut").await?;
 
     let before = block_in_place(|| fixture.session_of("juliet"))?;
+    let check_resumed = |event: &str| {
+        let after = block_in_place(|| fixture.session_of("juliet"))?;
+        ensure!(
+            before == after,
+            "the {event} replaced the session: {before:?}, then {after:?}\n{}\n{}",
+            browser.console_output()?,
+            fixture.server.home().log()
+        );
+        Ok(())
+    };
     tunnel.cut();
     other.send(message("During the cut")).await;
     browser.until("During the cut").await?;
+    check_resumed("disconnect")?;
+
     browser.page.refresh().await?;
     other.send(message("After the reload")).await;
     browser.until("After the reload").await?;
@@ -406,11 +419,7 @@ async fn client_resumes_session_after_disconnect_and_reload() -> Result<()> {
         body.is_some_and(|body| body.own_text() == "Good night")
     };
     other.receive(is_last).await;
-    let after = block_in_place(|| fixture.session_of("juliet"))?;
-    ensure!(
-        before == after,
-        "session was replaced instead of resumed: {before:?}, then {after:?}"
-    );
+    check_resumed("reload")?;
     browser.close().await
 }
 
