@@ -33,11 +33,7 @@ pub(super) struct RosterWorkload {
 impl RosterWorkload {
     /// Logs in all accounts, a few at a time, and waits for their contacts' presence.
     pub(super) fn run(self, deployment: &mut Deployment, keys: &mut KeyCache) -> anyhow::Result<Report> {
-        let names = Accounts {
-            user: format!("{USER_PREFIX}{{n}}"),
-            ..Accounts::default()
-        };
-        self.prepare(deployment, &names)?;
+        let names = self.prepare(deployment)?;
         let node_indices: Vec<usize> = (0..deployment.count()).collect();
         let running = deployment.restart()?;
         let mut target = running.target_for_nodes(&node_indices);
@@ -78,18 +74,23 @@ impl RosterWorkload {
         self.contacts + 1
     }
 
-    /// Creates the accounts and their rosters, unless an earlier round already did.
-    fn prepare(self, deployment: &mut Deployment, names: &Accounts) -> anyhow::Result<()> {
+    /// Creates the accounts and their rosters, unless an earlier round already did. Returns their names.
+    pub(super) fn prepare(self, deployment: &mut Deployment) -> anyhow::Result<Accounts> {
+        let names = Accounts {
+            user: format!("{USER_PREFIX}{{n}}"),
+            ..Accounts::default()
+        };
         deployment.ensure_running()?;
         let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
         runtime.block_on(async {
             let storage = Storage::open(&Options::new(deployment.database_url())).await?;
             let host = storage.hosts().find(DOMAIN).await?.context("host not found")?;
             if storage.accounts().find(host, &names.user(0)).await?.is_none() {
-                self.create_accounts(&storage, host, names).await?;
+                self.create_accounts(&storage, host, &names).await?;
             }
-            Ok(storage.close().await?)
-        })
+            anyhow::Ok(storage.close().await?)
+        })?;
+        Ok(names)
     }
 
     async fn create_accounts(self, storage: &Storage, host: HostId, names: &Accounts) -> anyhow::Result<()> {

@@ -1,7 +1,8 @@
 //! `bench growth`: measures how node and database costs scale with cluster size under a fixed workload.
 
+use super::contacts::RosterWorkload;
 use super::nodes::Deployment;
-use crate::client::Security;
+use crate::client::{Accounts, Security};
 use crate::postgres::Postgres;
 use crate::process::ServerProcesses;
 use crate::report::Report;
@@ -25,6 +26,7 @@ const LOGINS_IN_FLIGHT: usize = 64;
 /// Per-client send window in the saturated chat workload.
 const MESSAGES_IN_FLIGHT: u32 = 8;
 const ROOM_OCCUPANTS: usize = 120;
+const CONTACTS: usize = 20;
 
 /// Arguments for `bench growth`.
 #[derive(Clone, Debug, clap::Args)]
@@ -56,6 +58,8 @@ type Metric = (&'static str, fn(&Report) -> Option<f64>);
 struct Workload {
     scenario: Scenario,
     security: Security,
+    /// The accounts' rosters, which are empty by default.
+    rosters: Option<RosterWorkload>,
     metrics: Vec<Metric>,
 }
 
@@ -137,7 +141,24 @@ impl GrowthArgs {
         let workload = |scenario, security, metrics| Workload {
             scenario,
             security,
+            rosters: None,
             metrics,
+        };
+        let with_contacts = Workload {
+            scenario: Scenario::Idle(Idle {
+                sessions: self.idle,
+                seconds,
+                sm: true,
+            }),
+            security: Security::Plain,
+            rosters: Some(RosterWorkload {
+                logins: self.idle,
+                contacts: CONTACTS,
+            }),
+            metrics: vec![(
+                "memory per session with 20 online contacts and acks, bytes",
+                Report::bytes_per_session,
+            )],
         };
         let percent = |report: &Report| Some(report.cpu_per_second()? / 10_000.0);
         vec![
@@ -150,6 +171,7 @@ impl GrowthArgs {
                     Report::bytes_per_session,
                 )],
             ),
+            with_contacts,
             workload(
                 Scenario::Login(login),
                 Security::Plain,
@@ -193,21 +215,29 @@ impl GrowthArgs {
         deployment
             .first()
             .run_command(&["property", "set", "c2s.tls_required", "false"])?;
-        let running = deployment.ensure_running()?;
         let mut keys = KeyCache::default();
-        let server = ServerProcesses {
-            database: Some(postgres.pid()),
-            ..running.processes()
-        };
         let node_indices: Vec<usize> = (0..count).collect();
         let run = |workload: &Workload| {
             let name = format!("{count} nodes: {}", workload.metrics[0].0);
             eprintln!("{name}");
+            let mut accounts = Accounts::default();
+            if let Some(rosters) = workload.rosters {
+                accounts = rosters.prepare(&mut deployment)?;
+                // The nodes would reuse memory that earlier sessions have freed.
+                deployment.restart()?;
+            }
+            let running = deployment.ensure_running()?;
+            let server = ServerProcesses {
+                database: Some(postgres.pid()),
+                ..running.processes()
+            };
+
             // Autovacuum takes a minute to update statistics, and until then PostgreSQL plans for empty tables.
             postgres.analyze()?;
-            let target = &running.target_with_security(&node_indices, workload.security);
+            let mut target = running.target_with_security(&node_indices, workload.security);
+            target.accounts = accounts;
             let report = workload.scenario.run(&mut RunContext {
-                target,
+                target: &target,
                 server: &server,
                 keys: &mut keys,
             });
