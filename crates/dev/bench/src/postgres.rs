@@ -3,6 +3,7 @@
 use crate::child::{self, Child};
 use crate::ports::free_address;
 use anyhow::{Context as _, ensure};
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::os::unix::fs::chown;
 use std::path::{Path, PathBuf};
@@ -19,6 +20,22 @@ SELECT calls, rows, (total_exec_time * 1000)::bigint, regexp_replace(query, '\s+
 FROM pg_stat_statements JOIN pg_database ON pg_database.oid = dbid
 WHERE datname <> current_database()
 ORDER BY calls DESC, query";
+
+/// Selects each table's name and the fields of [`TableSize`]. `query_to_xml` runs a query that is built per row.
+const TABLE_SIZES: &str = "
+SELECT relname,
+       (xpath('//count/text()', query_to_xml('SELECT count(*) FROM ' || relid::regclass, false, false, '')))[1],
+       pg_total_relation_size(relid)
+FROM pg_stat_user_tables";
+
+/// The size of one table.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct TableSize {
+    /// The exact number of live rows.
+    pub(crate) rows: u64,
+    /// Disk space, including indexes and dead rows.
+    pub(crate) bytes: u64,
+}
 
 /// Totals for one SQL statement, as counted by PostgreSQL.
 #[derive(Debug)]
@@ -143,6 +160,24 @@ impl Postgres {
             .lines()
             .map(|line| parse(line).with_context(|| format!("unexpected row from pg_stat_statements: {line}")));
         statements.collect()
+    }
+
+    /// Returns the size of every table in `database`, by name.
+    pub(crate) fn table_sizes(&self, database: &str) -> anyhow::Result<BTreeMap<String, TableSize>> {
+        let parse = |line: &str| {
+            let mut fields = line.split('|');
+            let name = fields.next()?.to_owned();
+            let size = TableSize {
+                rows: fields.next()?.parse().ok()?,
+                bytes: fields.next()?.parse().ok()?,
+            };
+            Some((name, size))
+        };
+        let output = self.execute(database, TABLE_SIZES)?;
+        let sizes = output
+            .lines()
+            .map(|line| parse(line).with_context(|| format!("unexpected table size: {line}")));
+        sizes.collect()
     }
 
     /// Runs SQL in `database`, and returns one line per row with `|` between the columns.

@@ -65,6 +65,11 @@ impl ServerProcesses {
         })
     }
 
+    /// Returns the number of open file descriptors.
+    pub fn descriptors(&self) -> anyhow::Result<Option<u64>> {
+        self.sum(|pid| Ok(std::fs::read_dir(format!("/proc/{pid}/fd"))?.count() as u64))
+    }
+
     /// Returns the number of voluntary context switches across all live threads.
     pub fn wake_ups(&self) -> anyhow::Result<Option<u64>> {
         self.sum(|pid| {

@@ -4,7 +4,7 @@
 //! session by its `account` index, while the event loop (`EventLoop`) identifies it by its connection's `slot`.
 
 use super::dial::Connector;
-use super::session::{Goal, Session, Step};
+use super::session::{Goal, Resumption, Session, Step};
 use super::sessions::Sessions;
 use super::target::Target;
 use super::tls;
@@ -128,8 +128,26 @@ impl<'a, T: SessionHandler> Fleet<'a, T> {
         goal: Goal,
         address: SocketAddr,
     ) -> io::Result<()> {
+        self.open(event_loop, Session::new(account, goal), address)
+    }
+
+    /// Connects to `address` and resumes a stream that [`Sessions::disconnect`] has interrupted. A refusal counts as a
+    /// failure.
+    pub fn resume(
+        &mut self,
+        event_loop: &mut EventLoop,
+        account: usize,
+        resumption: Resumption,
+        address: SocketAddr,
+    ) -> io::Result<()> {
+        let mut session = Session::new(account, Goal::Managed);
+        session.resumption = Some(resumption);
+        self.open(event_loop, session, address)
+    }
+
+    fn open(&mut self, event_loop: &mut EventLoop, session: Session, address: SocketAddr) -> io::Result<()> {
         let slot = event_loop.connect(self.connector.connect(self.target, address)?)?;
-        self.sessions.insert(slot, Session::new(account, goal));
+        self.sessions.insert(slot, session);
         Ok(())
     }
 
@@ -149,6 +167,8 @@ impl<'a, T: SessionHandler> Fleet<'a, T> {
         if item.starts_with(b"<enabled") {
             // A session that is not ready yet has just sent its presence and roster request.
             self.sessions.enable_acks(slot, if step == Step::Ready { 0 } else { 2 });
+        } else if item.starts_with(b"<resumed") {
+            self.sessions.resume_acks(slot, item);
         }
         self.handle_step(slot, step, out)
     }

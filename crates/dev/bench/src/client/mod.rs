@@ -11,7 +11,7 @@ mod target;
 mod tls;
 
 pub use fleet::{Failures, Fleet, SessionHandler};
-pub use session::Goal;
+pub use session::{Goal, Resumption};
 pub use sessions::Sessions;
 pub(crate) use target::SOURCE_ADDRESSES;
 pub use target::{Accounts, Security, Target};

@@ -25,6 +25,14 @@ pub enum Goal {
     },
 }
 
+/// What a client needs to resume its stream (XEP-0198 §5).
+#[derive(Debug)]
+pub struct Resumption {
+    pub(super) stream_id: String,
+    /// The number of stanzas received on the stream.
+    pub(super) handled: u32,
+}
+
 /// Negotiation state, named after the event that the session is waiting for.
 #[derive(Debug)]
 enum Stage {
@@ -39,6 +47,7 @@ enum Stage {
     Success(String),
     BindResponse,
     Enabled,
+    Resumed,
     RosterResponse,
     Ready,
 }
@@ -69,6 +78,10 @@ pub(super) struct Session {
     pub(super) bind_latency: Option<Duration>,
     /// Whether we have sent the closing stream tag, so a disconnect is expected.
     pub(super) is_closing: bool,
+    /// The ID with which this stream can be resumed, once the server has assigned one.
+    pub(super) stream_id: Option<String>,
+    /// The stream to resume instead of binding a resource.
+    pub(super) resumption: Option<Resumption>,
 }
 
 impl Session {
@@ -82,6 +95,8 @@ impl Session {
             bind_started: None,
             bind_latency: None,
             is_closing: false,
+            stream_id: None,
+            resumption: None,
         }
     }
 
@@ -154,7 +169,11 @@ impl Session {
                 self.handle_success(&expected, item, target, outbox)
             }
             Stage::BindResponse if is_response(item, b"bind") => self.handle_bind_response(item, target, outbox),
-            Stage::Enabled if item.starts_with(b"<enabled") && self.goal == Goal::Managed => Step::Ready,
+            Stage::Enabled if item.starts_with(b"<enabled") && self.goal == Goal::Managed => {
+                self.stream_id = scan::attribute(item, b"id").map(|id| String::from_utf8_lossy(id).into_owned());
+                Step::Ready
+            }
+            Stage::Resumed if item.starts_with(b"<resumed") => Step::Ready,
             Stage::Enabled if item.starts_with(b"<enabled") => self.send_presence(outbox),
             Stage::RosterResponse if is_response(item, b"roster") => Step::Ready,
             stage => {
@@ -174,6 +193,17 @@ impl Session {
 
     fn handle_features(&mut self, features: &[u8], target: &Target, outbox: &mut Vec<u8>) -> Step {
         self.stage = Stage::Features;
+        if self.is_authenticated
+            && let Some(Resumption { stream_id, handled }) = &self.resumption
+        {
+            self.stage = Stage::Resumed;
+            self.stream_id = Some(stream_id.clone());
+            write_formatted(
+                outbox,
+                format_args!("<resume xmlns='urn:xmpp:sm:3' previd='{stream_id}' h='{handled}'/>"),
+            );
+            return Step::Wait;
+        }
         if self.is_authenticated {
             self.stage = Stage::BindResponse;
             self.bind_started = Some(Instant::now());

@@ -1,6 +1,6 @@
 //! The session table, which maps accounts to connection slots and tracks stream management state.
 
-use super::session::Session;
+use super::session::{Resumption, Session};
 use crate::scan;
 use crate::wire::Writers;
 
@@ -106,7 +106,7 @@ impl Sessions {
     }
 
     /// Responds to any IQ request (usually a ping) with an empty result.
-    pub(super) fn respond(&mut self, account: usize, iq: &[u8], out: &mut Writers) {
+    pub(crate) fn respond(&mut self, account: usize, iq: &[u8], out: &mut Writers) {
         if !matches!(scan::attribute(iq, b"type"), Some(b"get" | b"set")) {
             return;
         }
@@ -128,6 +128,21 @@ impl Sessions {
             }
             out.outbox(slot).extend_from_slice(b"</stream:stream>");
         }
+    }
+
+    /// Drops the connection of `account` without closing its stream, as a phone does when it loses the network.
+    ///
+    /// Returns `None` and does nothing unless the account has a resumable stream.
+    pub fn disconnect(&mut self, account: usize, out: &mut Writers) -> Option<Resumption> {
+        let slot = self.slots[account];
+        let session = self.get(slot)?;
+        let stream_id = session.stream_id.take()?;
+        session.is_closing = true;
+        out.close(slot);
+        Some(Resumption {
+            stream_id,
+            handled: self.acks[slot].handled,
+        })
     }
 
     pub(super) fn insert(&mut self, slot: usize, session: Session) {
@@ -156,6 +171,19 @@ impl Sessions {
             is_enabled: true,
             sent,
             ..Acks::default()
+        };
+    }
+
+    /// Continues the previous connection's counters. Stanzas that `<resumed/>` does not acknowledge are not resent.
+    pub(super) fn resume_acks(&mut self, slot: usize, resumed: &[u8]) {
+        let resumption = self.get(slot).and_then(|session| session.resumption.take());
+        let acknowledged = scan::attribute(resumed, b"h").and_then(parse_number).unwrap_or(0);
+        self.acks[slot] = Acks {
+            is_enabled: true,
+            handled: resumption.map_or(0, |resumption| resumption.handled),
+            sent: acknowledged,
+            acknowledged,
+            since_last_request: 0,
         };
     }
 

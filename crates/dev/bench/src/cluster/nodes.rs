@@ -135,7 +135,7 @@ impl RunningNodes {
     }
 
     /// Returns a handle for measuring one node's resource usage.
-    pub(super) fn process(&self, index: usize) -> ServerProcesses {
+    pub(crate) fn process(&self, index: usize) -> ServerProcesses {
         ServerProcesses {
             pids: vec![self.children[index].pid()],
             database: None,
@@ -174,11 +174,14 @@ impl RunningNodes {
         self.wait_until_formed()
     }
 
+    /// Stops all nodes and returns their setups, so that the caller can start them in another way.
+    pub(crate) fn stop(self) -> Rc<[ServerSetup]> {
+        Rc::clone(&self.setups)
+    }
+
     /// Stops all nodes and then starts them again.
     pub(crate) fn restart_all(self) -> anyhow::Result<Self> {
-        let setups = Rc::clone(&self.setups);
-        drop(self);
-        Self::start(setups)
+        Self::start(self.stop())
     }
 
     /// Waits until each of the given nodes has exactly `sessions` entries in its session directory.

@@ -7,6 +7,8 @@ mod run;
 use crate::archive::ArchiveArgs;
 use crate::cluster::{ClusterArgs, GrowthArgs};
 use crate::compare::CompareArgs;
+use crate::endurance::EnduranceArgs;
+use crate::instructions::InstructionsArgs;
 use crate::peers::PeersArgs;
 use crate::reference::ReferenceArgs;
 use crate::scale::{GeneratorArgs, ScaleArgs};
@@ -28,6 +30,10 @@ enum Subcommands {
     Peers(PeersArgs),
     /// Hold 100,000 sessions on a cluster, kill its leader and restart its nodes, and check that nothing is lost.
     Scale(ScaleArgs),
+    /// Churn through logins, rooms, hibernation and uploads for an hour, and check that resource usage levels off.
+    Endurance(EnduranceArgs),
+    /// Count the instructions per reconnect, message and room message with callgrind.
+    Instructions(InstructionsArgs),
     /// Run the null relay, a minimal server that only forwards stanzas and serves as the baseline.
     Relay(relay::RelayArgs),
     /// Run a load scenario against one server and print the results.
@@ -53,6 +59,8 @@ impl Command {
             Subcommands::Reference(reference) => reference.execute(),
             Subcommands::Peers(peers) => peers.execute(),
             Subcommands::Scale(scale) => scale.execute(),
+            Subcommands::Endurance(endurance) => endurance.execute(),
+            Subcommands::Instructions(instructions) => instructions.execute(),
             Subcommands::Relay(relay) => relay.execute(),
             Subcommands::Run(run) => run.execute(),
             Subcommands::Compare(compare) => compare.execute(),

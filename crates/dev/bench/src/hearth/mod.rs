@@ -33,6 +33,8 @@ pub(crate) struct ServerSetup {
     has_http: bool,
     /// Plain HTTP listener for file transfers.
     files: SocketAddr,
+    /// The admin listener, if it is enabled.
+    admin: Option<SocketAddr>,
 }
 
 impl ServerSetup {
@@ -47,6 +49,7 @@ impl ServerSetup {
             websocket: free_address()?,
             has_http: false,
             files: free_address()?,
+            admin: None,
             directory,
         };
         let cluster_address = free_address()?;
@@ -92,6 +95,20 @@ impl ServerSetup {
             self.has_http = true;
         }
         Ok(())
+    }
+
+    /// Enables the admin listener, which serves the metrics, effective at the next start.
+    pub(crate) fn enable_metrics(&mut self) -> anyhow::Result<()> {
+        let address = free_address()?;
+        self.patch_config("[admin]\nlisten = []", &format!("[admin]\nlisten = [\"{address}\"]"))?;
+        self.admin = Some(address);
+        Ok(())
+    }
+
+    /// Returns the URL of the Prometheus metrics. Requires [`Self::enable_metrics`].
+    pub(crate) fn metrics_url(&self) -> anyhow::Result<String> {
+        let address = self.admin.context("metrics are not enabled")?;
+        Ok(format!("http://{address}/metrics"))
     }
 
     /// Adds a `name = value` line to the properties, effective at the next start.
@@ -149,12 +166,13 @@ impl ServerSetup {
 
     /// Waits until clients can connect.
     pub(crate) fn wait_until_ready(&self, child: &mut Child) -> anyhow::Result<()> {
-        child
-            .wait_until(|| {
-                let has_http = !self.has_http || (is_listening(self.websocket) && is_listening(self.files));
-                has_http && is_listening(self.starttls) && is_listening(self.tls)
-            })
-            .context("hearth did not start")
+        child.wait_until(|| self.is_ready()).context("hearth did not start")
+    }
+
+    /// Returns whether clients can connect.
+    pub(crate) fn is_ready(&self) -> bool {
+        let has_http = !self.has_http || (is_listening(self.websocket) && is_listening(self.files));
+        has_http && is_listening(self.starttls) && is_listening(self.tls)
     }
 
     /// Returns the socket address of the client listener for `security`.
@@ -173,7 +191,16 @@ impl ServerSetup {
 
     /// Builds a `hearth` command that uses this node's configuration and inherits no `HEARTH_*` variables.
     pub(crate) fn command(&self, arguments: &str) -> anyhow::Result<Command> {
-        let mut command = child::command(&self.binary, None)?;
+        Ok(self.prepare(child::command(&self.binary, None)?, arguments))
+    }
+
+    /// Builds a command in which `launcher`, such as a profiler, runs the server.
+    pub(crate) fn run_under(&self, mut launcher: Command) -> Command {
+        launcher.arg(&self.binary);
+        self.prepare(launcher, "run")
+    }
+
+    fn prepare(&self, mut command: Command, arguments: &str) -> Command {
         let variables = std::env::vars_os().map(|(name, _)| name);
         for name in variables.filter(|name| name.to_string_lossy().starts_with("HEARTH_")) {
             command.env_remove(name);
@@ -184,7 +211,7 @@ impl ServerSetup {
             .current_dir(self.directory.path())
             .stdin(Stdio::null())
             .stdout(Stdio::null());
-        Ok(command)
+        command
     }
 
     /// Creates the database and imports accounts with precomputed SCRAM credentials, leaving the server stopped.

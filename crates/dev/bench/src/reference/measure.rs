@@ -2,7 +2,7 @@
 
 use super::server::{Identity, Server};
 use crate::descriptors;
-use crate::postgres::Statement;
+use crate::postgres::{Postgres, Statement};
 use crate::scenario::meter::Meter;
 use crate::scram::client::KeyCache;
 use crate::workload::{self, Contacts, Driver, Pace, Population, Tally};
@@ -10,6 +10,8 @@ use anyhow::Context as _;
 use clap::value_parser;
 use std::time::{Duration, Instant};
 
+/// Number of concurrent logins, unless everyone logs in at once, and of catch-ups during the warm-up.
+const CONCURRENCY: usize = 32;
 const MESSAGES_PER_SECOND: u32 = 100;
 const ROOM_MESSAGES_PER_SECOND: u32 = 50;
 /// Number of sessions that read their history.
@@ -160,7 +162,7 @@ impl WorkloadArgs {
         driver.settle(self.settle_time())?;
         let mut measurements = vec![self.measure(Operation::Login, server, &mut driver)?];
         if self.variant != Variant::Office {
-            driver.warm_up().context("the warm-up failed")?;
+            driver.warm_up(CONCURRENCY).context("the warm-up failed")?;
             driver.settle(self.settle_time())?;
             for operation in [
                 Operation::IdleSecond,
@@ -199,7 +201,7 @@ impl WorkloadArgs {
         }
 
         let usage = meter.stop()?;
-        let statements = server.postgres.as_ref().map(|postgres| postgres.statistics());
+        let statements = server.postgres.as_ref().map(Postgres::statistics);
         Ok(Measurement {
             operation,
             count,
@@ -216,10 +218,15 @@ impl WorkloadArgs {
         let pace = |per_second: u32| Pace {
             count: usize::from(self.seconds) * per_second as usize,
             per_second,
+            may_overlap: true,
         };
         match operation {
             Operation::Login => {
-                driver.log_in(self.variant == Variant::Office, server.sends_offline_pep)?;
+                let concurrency = match self.variant {
+                    Variant::OneDevice | Variant::TwoDevices => CONCURRENCY,
+                    Variant::Office => usize::MAX,
+                };
+                driver.log_in(concurrency, server.sends_offline_pep)?;
                 Ok(self.population()?.sessions())
             }
             Operation::IdleSecond => {

@@ -33,7 +33,7 @@ pub struct ReferenceArgs {
 }
 
 #[derive(Clone, Copy, Debug, clap::ValueEnum)]
-enum Database {
+pub(crate) enum Database {
     Sqlite,
     Postgres,
 }

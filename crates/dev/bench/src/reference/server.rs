@@ -114,9 +114,22 @@ impl HearthOptions {
         database: Option<&str>,
         count: usize,
     ) -> anyhow::Result<RunningNodes> {
+        self.start_with(binary, population, database, count, |_| Ok(()))
+    }
+
+    /// Like [`Self::start`], but lets the caller `configure` each node first.
+    pub(crate) fn start_with(
+        &self,
+        binary: &Path,
+        population: Population,
+        database: Option<&str>,
+        count: usize,
+        configure: impl Fn(&mut ServerSetup) -> anyhow::Result<()>,
+    ) -> anyhow::Result<RunningNodes> {
         let mut setups = Vec::new();
         for number in 1..=count {
-            let setup = ServerSetup::build(binary, &format!("n{number}"), database)?;
+            let mut setup = ServerSetup::build(binary, &format!("n{number}"), database)?;
+            configure(&mut setup)?;
             for property in PROPERTIES.into_iter().chain(self.property.iter().map(String::as_str)) {
                 setup.add_property(property)?;
             }

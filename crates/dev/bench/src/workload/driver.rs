@@ -10,8 +10,6 @@ use crate::wire::{EventLoop, Writers};
 use anyhow::{Context as _, bail, ensure};
 use std::time::{Duration, Instant};
 
-/// Number of concurrent logins, unless everyone logs in at once.
-const LOGIN_CONCURRENCY: usize = 32;
 /// Longest wait for an event before conditions are checked again.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// A run fails after this long without progress.
@@ -26,6 +24,15 @@ pub(super) const STRIDE: usize = 1_000_003;
 pub(crate) struct Pace {
     pub(crate) count: usize,
     pub(crate) per_second: u32,
+    /// Whether a message may be sent before the previous one has been delivered.
+    pub(crate) may_overlap: bool,
+}
+
+impl Pace {
+    /// Returns whether everything up to and including `turn` must be delivered before going on.
+    fn waits_after(self, turn: usize) -> bool {
+        !self.may_overlap || turn + 1 == self.count
+    }
 }
 
 /// A population's clients, connected to one server or cluster.
@@ -53,11 +60,10 @@ impl<'a> Driver<'a> {
         std::mem::take(&mut self.fleet.handler.tally)
     }
 
-    /// Logs in every session, either all at once or a few at a time.
+    /// Logs in every session, `concurrency` at a time.
     ///
     /// Waits for PEP items only if the server `sends_offline_pep`, since some contacts are still offline.
-    pub(crate) fn log_in(&mut self, at_once: bool, sends_offline_pep: bool) -> anyhow::Result<()> {
-        let concurrency = if at_once { usize::MAX } else { LOGIN_CONCURRENCY };
+    pub(crate) fn log_in(&mut self, concurrency: usize, sends_offline_pep: bool) -> anyhow::Result<()> {
         for session in 0..self.population.sessions() {
             self.wait_for("a login", |clients| clients.logins_in_flight < concurrency)?;
             self.connect(session, sends_offline_pep)?;
@@ -66,17 +72,18 @@ impl<'a> Driver<'a> {
     }
 
     /// Puts messages in every archive and brings all clients up to date, so that later catch-ups have an anchor and
-    /// find nothing new.
-    pub(crate) fn warm_up(&mut self) -> anyhow::Result<()> {
+    /// find nothing new. With a `concurrency` of 1, no two operations overlap.
+    pub(crate) fn warm_up(&mut self, concurrency: usize) -> anyhow::Result<()> {
         let pace = |count| Pace {
             count,
             per_second: WARM_UP_RATE,
+            may_overlap: concurrency > 1,
         };
         self.chat(pace(self.population.accounts))?;
         self.post(pace(self.population.rooms()))?;
         for session in 0..self.population.sessions() {
             self.act(|clients, sessions, out| clients.catch_up(session, sessions, out));
-            self.wait_for("a catch-up", |clients| clients.queries_in_flight < LOGIN_CONCURRENCY)?;
+            self.wait_for("a catch-up", |clients| clients.queries_in_flight < concurrency)?;
         }
         self.wait_for("a catch-up", |clients| clients.queries_in_flight == 0)
     }
@@ -107,31 +114,35 @@ impl<'a> Driver<'a> {
         let accounts = self.population.accounts;
         // Every device of both accounts gets each stanza, except the one that sent it.
         let copies = 2 * self.population.devices - 1;
-        let expected = [Kind::ChatState, Kind::Body, Kind::Receipt, Kind::Marker]
-            .map(|kind| (kind, self.fleet.handler.tally.get(kind) + (pace.count * copies) as u64));
+        let before = [Kind::ChatState, Kind::Body, Kind::Receipt, Kind::Marker]
+            .map(|kind| (kind, self.fleet.handler.tally.get(kind)));
 
         self.repeat(pace, |driver, turn| {
             driver.act(|clients, sessions, out| clients.chat(turn * STRIDE % accounts, sessions, out));
+            if pace.waits_after(turn) {
+                for (kind, count) in before {
+                    driver.wait_for_deliveries(kind, count + ((turn + 1) * copies) as u64)?;
+                }
+            }
             Ok(())
-        })?;
-        expected
-            .into_iter()
-            .try_for_each(|(kind, count)| self.wait_for_deliveries(kind, count))
+        })
     }
 
     /// Sends one message to each room in turn.
     pub(crate) fn post(&mut self, pace: Pace) -> anyhow::Result<()> {
         let population = self.population;
-        let deliveries = pace.count * ROOM_SIZE * population.devices;
-        let expected = self.fleet.handler.tally.get(Kind::RoomMessage) + deliveries as u64;
+        let copies = ROOM_SIZE * population.devices;
+        let before = self.fleet.handler.tally.get(Kind::RoomMessage);
 
         self.repeat(pace, |driver, turn| {
             let room = turn % population.rooms();
             let author = population.member(room, turn / population.rooms() % ROOM_SIZE);
             driver.act(|clients, sessions, out| clients.post(author, Population::slot_of(room), sessions, out));
+            if pace.waits_after(turn) {
+                driver.wait_for_deliveries(Kind::RoomMessage, before + ((turn + 1) * copies) as u64)?;
+            }
             Ok(())
-        })?;
-        self.wait_for_deliveries(Kind::RoomMessage, expected)
+        })
     }
 
     /// Makes `count` sessions, one after another, read the newest page of their own archive and of a room's.

@@ -31,10 +31,11 @@ pub(crate) struct Swarm<'a> {
     destinations: VecDeque<SocketAddr>,
     /// The node that each connected session is on.
     locations: HashMap<usize, SocketAddr>,
-    /// Sessions that are still connected to a node that is about to stop.
+    /// Sessions that are logging out, or are still connected to a node that is about to stop.
     doomed: HashSet<usize>,
     chats: Metronome,
     posts: Metronome,
+    logouts: Metronome,
     /// What has happened since the last report.
     status: Status,
 }
@@ -48,7 +49,7 @@ pub(crate) struct Status {
     pub(crate) missing_facts: usize,
     /// Messages that are waiting to be sent or acknowledged.
     pub(crate) unacknowledged: usize,
-    /// Sessions that were disconnected because their node stopped.
+    /// Sessions that were disconnected because their node stopped, or that logged out.
     pub(crate) displaced: usize,
     /// Sessions that were disconnected although their node kept running.
     pub(crate) bystanders: usize,
@@ -85,6 +86,7 @@ impl<'a> Swarm<'a> {
             doomed: HashSet::new(),
             chats: Metronome::new(0.0),
             posts: Metronome::new(0.0),
+            logouts: Metronome::new(0.0),
             status: Status::default(),
         })
     }
@@ -93,6 +95,11 @@ impl<'a> Swarm<'a> {
     pub(crate) fn set_traffic(&mut self, chats: f64, posts: f64) {
         self.chats = Metronome::new(chats);
         self.posts = Metronome::new(posts);
+    }
+
+    /// Sets the number of clients per second that log out and in again.
+    pub(crate) fn set_churn(&mut self, reconnects: f64) {
+        self.logouts = Metronome::new(reconnects);
     }
 
     /// Announces that `node` is about to stop, and that its clients should reconnect to `destinations`.
@@ -119,6 +126,13 @@ impl<'a> Swarm<'a> {
             while let Some(turn) = self.posts.take_turn() {
                 if clients.is_online(member(turn)) {
                     clients.post(member(turn), turn % ROOMS_PER_ACCOUNT, sessions, out);
+                }
+            }
+            while let Some(turn) = self.logouts.take_turn() {
+                // The opposite order keeps logouts from running in lockstep with the senders.
+                let session = members[members.len() - 1 - turn % members.len()];
+                if clients.is_online(session) && self.doomed.insert(session) {
+                    sessions.close(session, out);
                 }
             }
             let deadlines = [clients.send_due(sessions, out), self.chats.due(), self.posts.due()];

@@ -5,6 +5,8 @@
 mod archive;
 mod cluster;
 mod compare;
+mod endurance;
+mod instructions;
 mod peers;
 mod reference;
 mod scale;

@@ -42,6 +42,7 @@ const REQUIRED_PACKAGES: &[(&str, &str)] = &[
     ("slapd", "slapd"),
     ("tmux", "tmux"),
     ("turnserver", "coturn"),
+    ("valgrind", "valgrind"),
     // Galera needs this script, which mariadb-server-core lacks.
     ("wsrep_sst_rsync", "mariadb-server"),
 ];

@@ -10,7 +10,7 @@ const CHUNK_SIZE: usize = 256 << 10;
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Uploads a dummy file of the given size.
-pub(super) fn put(url: &str, bytes: u64) -> anyhow::Result<()> {
+pub(crate) fn put(url: &str, bytes: u64) -> anyhow::Result<()> {
     let headers = format!("Content-Type: application/octet-stream\r\nContent-Length: {bytes}\r\n");
     let mut stream = request("PUT", url, &headers)?;
     let chunk = vec![b'.'; CHUNK_SIZE];
@@ -25,7 +25,7 @@ pub(super) fn put(url: &str, bytes: u64) -> anyhow::Result<()> {
 }
 
 /// Downloads a file, discarding its contents, and returns its size.
-pub(super) fn get(url: &str) -> anyhow::Result<u64> {
+pub(crate) fn get(url: &str) -> anyhow::Result<u64> {
     let mut response = BufReader::new(request("GET", url, "")?);
     read_head(&mut response)?;
     let mut chunk = vec![0; CHUNK_SIZE];
@@ -36,6 +36,13 @@ pub(super) fn get(url: &str) -> anyhow::Result<u64> {
             length => received += length as u64,
         }
     }
+}
+
+/// Fetches a text document, which must not use chunked encoding.
+pub(crate) fn get_text(url: &str) -> anyhow::Result<String> {
+    let mut response = BufReader::new(request("GET", url, "")?);
+    read_head(&mut response)?;
+    Ok(std::io::read_to_string(response)?)
 }
 
 /// Connects and sends the request line and headers.

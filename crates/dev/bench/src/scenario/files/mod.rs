@@ -1,7 +1,7 @@
 //! File transfer scenario (XEP-0363): a client requests an upload slot, then transfers the file over plain HTTP.
 
-mod http;
-mod slot;
+pub(crate) mod http;
+pub(crate) mod slot;
 
 use super::RunContext;
 use super::meter::Meter;

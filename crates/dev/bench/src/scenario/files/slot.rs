@@ -12,18 +12,14 @@ const ID: &str = "slot";
 
 /// The upload and download URLs for one file.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Slot {
-    pub(super) put: String,
-    pub(super) get: String,
+pub(crate) struct Slot {
+    pub(crate) put: String,
+    pub(crate) get: String,
 }
 
 /// Logs in a client and requests a slot for a file of the given size.
 pub(super) fn request(context: &mut RunContext<'_>, bytes: u64) -> anyhow::Result<Slot> {
-    let iq = format!(
-        "<iq type='get' id='{ID}' to='upload.{}'><request xmlns='urn:xmpp:http:upload:0' filename='bench' \
-         size='{bytes}' content-type='application/octet-stream'/></iq>",
-        context.target.domain
-    );
+    let iq = request_iq(ID, &context.target.domain, bytes);
     let mut event_loop = EventLoop::new()?;
     let mut fleet = Fleet::new(context.target, context.keys, 1, 1, SlotResponse::default())?;
     log_in_all(&mut event_loop, &mut fleet, 1, Goal::Bind)?;
@@ -41,8 +37,16 @@ pub(super) fn request(context: &mut RunContext<'_>, bytes: u64) -> anyhow::Resul
         .with_context(|| format!("invalid upload slot response: {}", String::from_utf8_lossy(response)))
 }
 
+/// Renders the request for a slot on the upload service of `domain`.
+pub(crate) fn request_iq(id: &str, domain: &str, bytes: u64) -> String {
+    format!(
+        "<iq type='get' id='{id}' to='upload.{domain}'><request xmlns='urn:xmpp:http:upload:0' filename='bench' \
+         size='{bytes}' content-type='application/octet-stream'/></iq>"
+    )
+}
+
 impl Slot {
-    fn parse(iq: &[u8]) -> Option<Self> {
+    pub(crate) fn parse(iq: &[u8]) -> Option<Self> {
         let url = |element: &[u8]| {
             let start = memmem::find(iq, element)?;
             let url = std::str::from_utf8(scan::attribute(&iq[start..], b"url")?).ok()?;
