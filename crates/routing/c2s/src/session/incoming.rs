@@ -133,6 +133,8 @@ impl ConnectedStream {
                         .trace_delivery(&bound.session, delivery, router::Step::Acknowledged);
                 });
                 let log_ids = acknowledged.filter_map(|delivery| delivery.log_id).collect();
+                // A login's burst of presence would otherwise size the outbox for the rest of the session.
+                stream_management.outbox.shrink();
                 bound
                     .session
                     .stats
