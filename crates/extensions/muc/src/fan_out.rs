@@ -139,7 +139,9 @@ impl FanOut<'_> {
             .flat_map(|occupant| self.session_records(occupant, node));
         Record {
             room: None,
-            sessions: sessions.map(|session| (session.jid.clone(), session)).collect(),
+            sessions: sessions
+                .map(|session| (session.jid.clone(), Box::new(session)))
+                .collect(),
             visible_occupants: visible
                 .map(|occupant| (occupant.nick.as_str().to_owned(), occupant.version))
                 .collect(),

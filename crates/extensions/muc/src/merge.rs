@@ -117,7 +117,7 @@ pub(crate) fn catch_up_notifications(
 
     // Notify sessions that were not restored. Sessions that merely moved to another node are still in the room.
     let is_removed = |session: &&SessionRecord| state.occupants.by_session(&session.jid).is_none();
-    for session in record.sessions.values().filter(is_removed) {
+    for session in record.sessions.values().map(Box::as_ref).filter(is_removed) {
         let codes = [status::SELF, status::TECHNICAL_PROBLEM];
         notifications.extend(unavailable(state, &session.nick, &codes, vec![session.jid.clone()]));
     }

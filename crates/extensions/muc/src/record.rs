@@ -26,8 +26,9 @@ const NICKS_PER_PART: usize = 500;
 pub(crate) struct Record {
     /// Database ID of the room that the sessions joined.
     pub(crate) room: Option<i64>,
-    /// Sessions served by the node.
-    pub(crate) sessions: BTreeMap<Jid, SessionRecord>,
+    /// Sessions served by the node. They are boxed because a B-tree allocates eleven slots at a time, and a node often
+    /// serves only one or two of a room's occupants.
+    pub(crate) sessions: BTreeMap<Jid, Box<SessionRecord>>,
     /// Nickname and presence version of every occupant visible to those sessions.
     pub(crate) visible_occupants: BTreeMap<String, i64>,
     /// Request IDs of recent messages, oldest first.
@@ -45,8 +46,12 @@ impl Record {
         for session in &delta.removed_sessions {
             self.sessions.remove(session);
         }
-        self.sessions
-            .extend(delta.sessions.into_iter().map(|session| (session.jid.clone(), session)));
+        self.sessions.extend(
+            delta
+                .sessions
+                .into_iter()
+                .map(|session| (session.jid.clone(), Box::new(session))),
+        );
         if self.sessions.is_empty() {
             *self = Self::default();
             return;
@@ -78,7 +83,7 @@ impl Record {
 
     /// Splits the record into one or more parts that each fit in a message.
     pub(crate) fn to_report(&self) -> Vec<Report> {
-        let sessions: Vec<&SessionRecord> = self.sessions.values().collect();
+        let sessions: Vec<&SessionRecord> = self.sessions.values().map(Box::as_ref).collect();
         let visible: Vec<_> = self
             .visible_occupants
             .iter()

@@ -101,7 +101,7 @@ impl Room {
             if !has_left && !is_locked_out && session.role != Role::None.as_str() {
                 add_session(&mut self.state, local_node, &session, &self.shared.hmac_key);
             }
-            unreported.push((session.jid.clone(), session));
+            unreported.push((session.jid.clone(), Box::new(session)));
         }
 
         let local_record = records.entry(local_node).or_default();

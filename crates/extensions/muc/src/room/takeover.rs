@@ -233,6 +233,7 @@ impl Room {
         let sessions: Vec<&SessionRecord> = record
             .sessions
             .values()
+            .map(Box::as_ref)
             .filter(|session| session.is_present || is_remote(&self.cx, &session.jid))
             .collect();
         // The node's record must not advance before it has been sent what it missed.
