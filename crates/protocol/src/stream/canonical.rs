@@ -231,7 +231,11 @@ impl CanonicalWriter {
         if let Some(error) = self.head.check(self.children.len()) {
             return self.reject(error);
         }
-        let out = std::mem::take(&mut self.out);
+        let mut out = std::mem::take(&mut self.out);
+        if self.head.is_presence() {
+            // Sessions and rooms keep their latest presence for as long as they live.
+            out.shrink_to_fit();
+        }
         let children = if out.len() > MAX_SHARED_BYTES {
             let copy = |span: &Span| child(Bytes::copy_from_slice(&out[span.range()]), span);
             self.children.iter().map(copy).collect()

@@ -47,6 +47,10 @@ impl HeaderBuilder {
         });
     }
 
+    pub(super) fn is_presence(&self) -> bool {
+        matches!(self.kind, Some(Kind::Presence(_)))
+    }
+
     /// Processes an unprefixed attribute. Unknown attributes are dropped.
     pub(super) fn set_attribute(&mut self, name: &[u8], value: &str) {
         match name {
