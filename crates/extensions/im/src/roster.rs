@@ -8,8 +8,8 @@ use std::sync::Arc;
 
 use protocol::{Condition, Element, Jid, Stanza, StanzaError, ns};
 use router::{
-    Account, Contacts, Context, Feature, Features, Gap, IqPayload, IqResult, IqTarget, Profile, Request, Session,
-    SharedSubscription, Xep, async_trait,
+    Account, Contact, Contacts, Context, Feature, Features, Gap, IqPayload, IqResult, IqTarget, Profile, Request,
+    Session, SharedSubscription, Xep, async_trait,
 };
 use storage::{RosterDelta, RosterEdit, RosterEditOutcome, RosterItem, Subscription};
 
@@ -162,7 +162,7 @@ async fn get(request: &Request, session: &Session) -> IqResult {
 
     let (items, version) = match &cached {
         Some(contacts) => {
-            let mut items: Vec<RosterItem> = contacts.iter().map(|(_, item)| RosterItem::clone(item)).collect();
+            let mut items: Vec<RosterItem> = contacts.iter().map(Contact::to_item).collect();
             items.sort_unstable_by(|one, other| one.jid.cmp(&other.jid));
             (items, contacts.version())
         }

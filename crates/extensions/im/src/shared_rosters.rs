@@ -11,8 +11,8 @@ use std::{
 
 use protocol::{Element, Jid, StreamCondition, StreamError, ns};
 use router::{
-    Account, AffectedContacts, Context, Feature, IqPayload, IqResult, IqTarget, Request, Session, SharedGroupChange,
-    async_trait,
+    Account, AffectedContacts, Contact, Context, Feature, IqPayload, IqResult, IqTarget, Request, Session,
+    SharedGroupChange, async_trait,
 };
 
 use crate::{
@@ -124,9 +124,13 @@ impl AffectedAccount<'_> {
             .candidates(change)
             .iter()
             .filter_map(|jid| {
-                let item = contacts.get(jid.as_str()).map(Arc::as_ref);
+                let item = contacts.get(jid.as_str()).map(Contact::to_item);
                 let [before, after] = [&change.before, &change.after].map(|index| {
-                    push::item_for_client(jid.as_str(), item, &index.subscription(self.bare_jid(), jid.as_str()))
+                    push::item_for_client(
+                        jid.as_str(),
+                        item.as_ref(),
+                        &index.subscription(self.bare_jid(), jid.as_str()),
+                    )
                 });
                 match after {
                     Some(after) => (before.as_ref() != Some(&after)).then_some(after),
@@ -168,13 +172,10 @@ impl AffectedAccount<'_> {
                 let mut candidates: BTreeSet<Jid> = contacts.collect();
                 // The views contain only the contacts that the account sees. A contact who only sees the account can
                 // still be in its personal roster, where the subscription state may have changed.
-                let personal = self.account.loaded_profile().map(|profile| {
-                    profile
-                        .contacts()
-                        .iter()
-                        .map(|(jid, _)| jid.clone())
-                        .collect::<Vec<_>>()
-                });
+                let personal = self
+                    .account
+                    .loaded_profile()
+                    .map(|profile| profile.contacts().jids().cloned().collect::<Vec<_>>());
                 candidates.extend(personal.unwrap_or_default());
                 candidates
             }
@@ -220,7 +221,7 @@ impl AffectedAccount<'_> {
             let me = self.bare_jid();
             let bare = other.as_str();
             // A subscription in the personal roster is unaffected by group changes.
-            let personal = State::from_item(contacts.get(bare).map(Arc::as_ref));
+            let personal = State::from_contact(contacts.get(bare));
             let [before, after] = [&change.before, &change.after].map(|index| index.subscription(me, bare));
             if !personal.to && !before.to && after.to {
                 changes.newly_watched.push(other.clone());

@@ -356,7 +356,7 @@ async fn subscribe_both(cx: &Context, account: &Account, contact: &Jid, settings
 
 fn personal_state(account: &Account, contact: &Jid) -> State {
     account.loaded_profile().map_or_else(State::default, |profile| {
-        State::from_item(profile.contacts().get(contact.as_str()).map(Arc::as_ref))
+        State::from_contact(profile.contacts().get(contact.as_str()))
     })
 }
 
@@ -470,10 +470,7 @@ fn check_pending_requests(account: &Account, contact: &Jid, settings: &RosterSet
         return Ok(());
     };
     let contacts = profile.contacts();
-    let pending = contacts
-        .iter()
-        .filter(|(jid, item)| item.ask && *jid != contact)
-        .count();
+    let pending = contacts.iter().filter(|item| item.ask && item.jid != *contact).count();
     if pending < settings.max_outgoing_requests {
         return Ok(());
     }
@@ -542,9 +539,9 @@ fn resend_requests(cx: &Context, session: &Session, contact: Option<&str>) {
     let requests: Vec<Vec<u8>> = profile
         .contacts()
         .iter()
-        .filter(|(jid, _)| contact.is_none_or(|contact| jid.as_str() == contact))
-        .filter(|(jid, _)| !profile.blocked().matches(jid))
-        .filter_map(|(_, item)| item.pending_in.clone())
+        .filter(|item| item.is_pending_in && contact.is_none_or(|contact| item.jid.as_str() == contact))
+        .filter(|item| !profile.blocked().matches(&item.jid))
+        .filter_map(|item| item.to_item().pending_in)
         .collect();
     for request in requests {
         match Stanza::parse(&request) {
@@ -592,7 +589,7 @@ async fn end_all_subscriptions(cx: &Context, account: &Account) {
     let contacts: Vec<_> = profile
         .contacts()
         .iter()
-        .map(|(jid, item)| (jid.clone(), State::from_item(Some(item.as_ref()))))
+        .map(|contact| (contact.jid.clone(), State::from_contact(Some(contact))))
         .collect();
     for (contact, state) in contacts {
         // Revoke the contact's access first, so that it receives unavailable presence now and not again when the

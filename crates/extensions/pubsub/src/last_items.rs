@@ -12,7 +12,7 @@ use protocol::{
         pubsub::{Event, LastItem, SubscriptionOptions, SubscriptionState},
     },
 };
-use router::{Account, AffectedContacts, Context, Gap, Session, SharedGroupChange, SharedGroupIndex};
+use router::{Account, AffectedContacts, Contact, Context, Gap, Session, SharedGroupChange, SharedGroupIndex};
 use storage::{ItemStart, LastItemOwners, LastItemsQuery, PubsubItem, RosterItem, Subscription};
 use tokio::time::timeout;
 
@@ -166,7 +166,12 @@ fn new_contacts(change: &SharedGroupChange, account: &Account) -> BTreeSet<Jid> 
     let profile = account.loaded_profile();
     contacts.retain(|contact| {
         let contact = contact.as_str();
-        let is_subscribed = profile.is_some_and(|profile| profile.contacts().has_subscription_to(contact));
+        let is_subscribed = profile.is_some_and(|profile| {
+            profile
+                .contacts()
+                .get(contact)
+                .is_some_and(Contact::has_subscription_to)
+        });
         !is_subscribed && !change.before.sees(viewer, contact) && change.after.sees(viewer, contact)
     });
     contacts

@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use protocol::{Jid, xep::pubsub::AccessModel};
-use router::{Account, Context};
+use router::{Account, Contact, Context};
 use storage::{HostId, NodeOwner, NodeOwnerId, StorageError};
 
 use crate::{node::Node, permissions::Roster};
@@ -140,7 +140,7 @@ impl Roster for RosterOwner {
         let Some(account) = &self.0 else { return false };
         let contact = account
             .loaded_profile()
-            .and_then(|profile| profile.contacts().get(bare_jid).cloned());
+            .and_then(|profile| profile.contacts().get(bare_jid).map(Contact::to_item));
         let roster_groups = contact.iter().flat_map(|contact| &contact.groups);
         let shared = account.shared_subscription(bare_jid).groups;
         roster_groups.chain(&shared).any(|group| groups.contains(group))

@@ -7,6 +7,7 @@
 //! *in flight* if it was sent to a session but has not been acked, and *offline* if no session has it. Offline messages
 //! are *replayed*, that is, delivered from the log, when a session can receive them.
 
+mod contacts;
 mod new_account_limits;
 mod parked_rows;
 mod profile;
@@ -14,7 +15,7 @@ mod push_ledger;
 mod registrations;
 
 use std::{
-    collections::{HashMap, HashSet},
+    collections::HashSet,
     sync::{
         Arc,
         atomic::{AtomicBool, AtomicI64, AtomicU32, AtomicU64, AtomicUsize, Ordering},
@@ -43,8 +44,9 @@ use crate::{
 };
 use parked_rows::ParkedRows;
 
+pub use contacts::{Contact, Contacts};
 pub use new_account_limits::NewAccountLimits;
-pub use profile::{BlockedJids, Contacts, Profile};
+pub use profile::{BlockedJids, Profile};
 pub use push_ledger::PushLedger;
 pub use registrations::RegisteredRooms;
 
@@ -366,18 +368,24 @@ impl Account {
     /// group. All such checks must go through this method.
     #[must_use]
     pub fn can_see_presence(&self, bare_jid: &str) -> bool {
-        self.loaded_profile()
-            .is_some_and(|profile| profile.contacts().has_subscription_to(bare_jid))
-            || self.check_shared_groups(|sharing| sharing.current().sees(self.jid.as_str(), bare_jid))
+        self.loaded_profile().is_some_and(|profile| {
+            profile
+                .contacts()
+                .get(bare_jid)
+                .is_some_and(Contact::has_subscription_to)
+        }) || self.check_shared_groups(|sharing| sharing.current().sees(self.jid.as_str(), bare_jid))
     }
 
     /// Returns whether the JID `bare_jid` may see the account's presence, through the account's roster or a shared
     /// group. All such checks must go through this method.
     #[must_use]
     pub fn shares_presence_with(&self, bare_jid: &str) -> bool {
-        self.loaded_profile()
-            .is_some_and(|profile| profile.contacts().has_subscription_from(bare_jid))
-            || self.check_shared_groups(|sharing| sharing.sees(bare_jid, self.jid.as_str()))
+        self.loaded_profile().is_some_and(|profile| {
+            profile
+                .contacts()
+                .get(bare_jid)
+                .is_some_and(Contact::has_subscription_from)
+        }) || self.check_shared_groups(|sharing| sharing.sees(bare_jid, self.jid.as_str()))
     }
 
     /// Returns whether `bare_jid` is a [contact](crate::Trust::Contact) of the account. Lock-free for JIDs in the
@@ -436,11 +444,9 @@ impl Account {
         let profile = self.profile(storage).await?;
         let _guard = self.change_lock.lock().await;
         let edited = storage.roster().edit(self.id, jid.as_str(), quota, decide).await?;
-        self.apply_roster_edit(profile, &edited, |items| {
-            match &edited.after {
-                Some(item) => items.insert(jid.clone(), Arc::new(item.clone())),
-                None => items.remove(jid),
-            };
+        self.apply_roster_edit(profile, &edited, |contacts| match &edited.after {
+            Some(item) => contacts.put(Contact::new(jid.clone(), item)),
+            None => contacts.remove(jid),
         });
         Ok(edited)
     }
@@ -458,17 +464,12 @@ impl Account {
         let profile = self.profile(storage).await?;
         let _guard = self.change_lock.lock().await;
         let edited = storage.roster().edit(self.id, address, usize::MAX, decide).await?;
-        self.apply_roster_edit(profile, &edited, |items| items.retain(|_, item| item.jid != address));
+        self.apply_roster_edit(profile, &edited, |contacts| contacts.remove_stored(address));
         Ok(edited)
     }
 
     /// Applies a committed roster change in memory and notifies peers. The caller must hold `change_lock`.
-    fn apply_roster_edit(
-        &self,
-        profile: &Profile,
-        edited: &RosterEditOutcome,
-        change: impl FnOnce(&mut HashMap<Jid, Arc<RosterItem>>),
-    ) {
+    fn apply_roster_edit(&self, profile: &Profile, edited: &RosterEditOutcome, change: impl FnOnce(&mut Contacts)) {
         if edited.before == edited.after {
             return;
         }
@@ -477,7 +478,7 @@ impl Account {
         if contacts.version == edited.previous_version {
             contacts.version = edited.version;
         }
-        change(&mut contacts.items);
+        change(&mut contacts);
         self.push_ledger
             .track(profile, || profile.contacts.store(Arc::new(contacts)));
         self.notify_peers();

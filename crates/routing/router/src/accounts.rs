@@ -25,7 +25,7 @@ const MIN_SWEEP_INTERVAL: usize = 100;
 /// A large cache is swept less often: each time it has grown by 1/20 (5%) since the last sweep.
 const SWEEP_INTERVAL_DIVISOR: usize = 20;
 /// Limits the memory used by the rosters, blocklists and push registrations of unused accounts. Together, these
-/// accounts may hold up to `Cache::capacity` times this many list items, each of which takes about 350 bytes.
+/// accounts may hold up to `Cache::capacity` times this many list items, each of which takes about 150 bytes.
 ///
 /// Limiting only the number of accounts would not be enough, because anyone can make the server load accounts with huge
 /// rosters by sending them messages.
@@ -328,7 +328,7 @@ mod tests {
         let blocked: Vec<_> = (0..1_000).map(|number| format!("{number}.example")).collect();
         for number in 0..=3 * MIN_SWEEP_INTERVAL {
             let account = account(number.try_into().unwrap());
-            account.set_profile(Profile::from_parts(Vec::new(), 0, &blocked, None));
+            account.set_profile(Profile::from_parts(&[], 0, &blocked, None));
             cache.insert(&account);
             assert!(
                 cache.get("user0@localhost").is_some(),

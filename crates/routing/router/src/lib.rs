@@ -115,7 +115,7 @@ use storage::Storage;
 pub use abuse::{AbuseControl, Blocklist};
 pub use access::AccessControl;
 pub use account::{
-    Account, BlockedJids, Contacts, NewAccountLimits, Profile, PushLedger, RegisteredRooms, RosterPushLock,
+    Account, BlockedJids, Contact, Contacts, NewAccountLimits, Profile, PushLedger, RegisteredRooms, RosterPushLock,
 };
 pub use accounts::Accounts;
 pub use admission::{Admission, is_self_presence, room_removal_presence};

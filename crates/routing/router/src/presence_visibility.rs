@@ -4,7 +4,7 @@ use std::collections::HashSet;
 
 use protocol::Jid;
 
-use crate::{Account, Contacts, Context, Profile, SharedGroupIndex};
+use crate::{Account, Contact, Context, Profile, SharedGroupIndex};
 
 impl Context {
     /// Returns the JIDs that see this account's presence through a subscription or a shared group, excluding blocked
@@ -15,7 +15,7 @@ impl Context {
         self.audience(
             account,
             account.loaded_profile(),
-            Contacts::has_subscription_from,
+            Contact::has_subscription_from,
             by_shared_groups,
         )
     }
@@ -28,7 +28,7 @@ impl Context {
         self.audience(
             account,
             account.loaded_profile(),
-            Contacts::has_subscription_to,
+            Contact::has_subscription_to,
             by_shared_groups,
         )
     }
@@ -37,7 +37,7 @@ impl Context {
         &self,
         account: &Account,
         profile: Option<&Profile>,
-        is_included: impl Fn(&Contacts, &str) -> bool,
+        is_included: impl Fn(&Contact) -> bool,
         by_shared_groups: impl Fn(&SharedGroupIndex) -> Vec<Jid>,
     ) -> HashSet<Jid> {
         let Some(profile) = profile else {
@@ -45,8 +45,8 @@ impl Context {
         };
         let contacts = profile.contacts();
         let blocked = profile.blocked();
-        let subscribed = contacts.iter().filter(|(jid, _)| is_included(&contacts, jid.as_str()));
-        let mut audience: HashSet<Jid> = subscribed.map(|(jid, _)| jid.clone()).collect();
+        let subscribed = contacts.iter().filter(|contact| is_included(contact));
+        let mut audience: HashSet<Jid> = subscribed.map(|contact| contact.jid.clone()).collect();
         let sharing = self.sharing();
         if !account.is_anonymous && !sharing.is_empty() {
             audience.extend(by_shared_groups(&sharing));
@@ -59,11 +59,6 @@ impl Context {
     #[must_use]
     pub fn watchers_for_profile(&self, account: &Account, profile: &Profile) -> HashSet<Jid> {
         let by_shared_groups = |index: &SharedGroupIndex| self.shared_watchers(index, &account.jid);
-        self.audience(
-            account,
-            Some(profile),
-            Contacts::has_subscription_from,
-            by_shared_groups,
-        )
+        self.audience(account, Some(profile), Contact::has_subscription_from, by_shared_groups)
     }
 }

@@ -213,10 +213,12 @@ fn unavailable_presences(session: &Session, is_blocked: impl Fn(&Jid) -> bool) -
     };
     let unavailable = |from: Jid| Stanza::presence(PresenceType::Unavailable).from(from);
     let contacts = profile.contacts();
-    let visible_contacts = contacts.iter().map(|(jid, _)| jid);
-    let visible_contacts = visible_contacts
-        .filter(|jid| session.priority().is_some() && contacts.has_subscription_to(jid.as_str()) && is_blocked(jid));
-    let mut presences: Vec<Stanza> = visible_contacts.cloned().map(unavailable).collect();
+    let visible_contacts = contacts
+        .iter()
+        .filter(|contact| session.priority().is_some() && contact.has_subscription_to() && is_blocked(&contact.jid));
+    let mut presences: Vec<Stanza> = visible_contacts
+        .map(|contact| unavailable(contact.jid.clone()))
+        .collect();
     for to in session
         .directed_recipients()
         .into_iter()

@@ -33,8 +33,8 @@ use protocol::{
     },
 };
 use router::{
-    Account, Context, Disco, Feature, IqPayload, IqResult, IqTarget, Profile, Providers, Request, Session, Xep,
-    async_trait, incomplete_page_error, should_archive,
+    Account, Contact, Context, Disco, Feature, IqPayload, IqResult, IqTarget, Profile, Providers, Request, Session,
+    Xep, async_trait, incomplete_page_error, should_archive,
 };
 use storage::{ArchiveRule, LogDirection, LogId, LogOwner, StoredMessage, TextExtractor};
 
@@ -185,7 +185,7 @@ impl router::Archive for Archives {
 fn is_contact(account: &Account, other: &Jid) -> bool {
     let bare = other.bare_str();
     let group_subscription = account.shared_subscription(bare);
-    let is_listed = |item: &Arc<storage::RosterItem>| item.listed;
+    let is_listed = |contact: &Contact| contact.listed;
     bare == account.jid.as_str()
         || group_subscription.to
         || group_subscription.from

@@ -136,7 +136,7 @@ pub(crate) async fn hide_from_former_watchers(cx: &Context, session: &Session) {
     };
 
     // Viewers are stored as hashes, so their JIDs have to come from the roster and the recent list changes.
-    let mut candidates: Vec<Jid> = profile.contacts().iter().map(|(jid, _)| jid.clone()).collect();
+    let mut candidates: Vec<Jid> = profile.contacts().jids().cloned().collect();
     for change in account.push_ledger.recent() {
         if let Gap::RosterItem(address) | Gap::BlocklistItem(address) = change
             && let Ok(jid) = address.parse::<Jid>()

@@ -8,7 +8,7 @@ mod state;
 
 use protocol::{Condition, Jid, PresenceType, Stanza, StanzaError};
 use router::{Account, Context};
-use storage::{ListQuota, RosterItem};
+use storage::ListQuota;
 
 use crate::RosterSettings;
 pub(crate) use state::{SharedContactRule, State, Transition};
@@ -40,7 +40,7 @@ pub(crate) fn check_roster_limit(
     };
     let contacts = profile.contacts();
     let is_listed = contacts.get(contact.as_str()).is_some_and(|item| item.listed);
-    if is_listed || contacts.iter().filter(|(_, item)| item.listed).count() < settings.max_items {
+    if is_listed || contacts.iter().filter(|item| item.listed).count() < settings.max_items {
         return Ok(());
     }
     Err(StanzaError::with_text(
@@ -62,9 +62,4 @@ pub(crate) fn roster_quota(settings: &RosterSettings) -> ListQuota {
             .saturating_mul(2),
         bytes: settings.max_bytes,
     }
-}
-
-/// Returns whether `item` exists only to hold a stranger's subscription request.
-pub(crate) fn is_stranger_request(item: &RosterItem) -> bool {
-    !item.listed && item.pending_in.is_some()
 }

@@ -7,10 +7,10 @@
 //! by its peers, which can arrive out of order. When a node sees a gap in the versions, it reads the missed changes
 //! from the database and ignores their announcements once they arrive.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::collections::BTreeSet;
 
 use protocol::{Child, Element, Jid, Stanza, ns};
-use router::{Account, Context, Gap, Profile, RosterPushLock, Session};
+use router::{Account, Contact, Contacts, Context, Gap, Profile, RosterPushLock, Session};
 use storage::{ListQuota, RosterChange, RosterDelta, RosterEdit, RosterEditOutcome, RosterItem, StorageError};
 
 use super::{
@@ -135,11 +135,11 @@ pub(crate) async fn push_differences(cx: &Context, account: &Account, before: &P
     };
     let old = before.contacts();
     let new = profile.contacts();
-    let jids: BTreeSet<&str> = old.iter().chain(new.iter()).map(|(jid, _)| jid.as_str()).collect();
+    let jids: BTreeSet<&str> = old.jids().chain(new.jids()).map(Jid::as_str).collect();
     let mut items = Vec::new();
     for jid in jids {
-        let item = item_or_removal(account, jid, new.get(jid).map(Arc::as_ref));
-        if item != item_or_removal(account, jid, old.get(jid).map(Arc::as_ref)) {
+        let item = cached_item(account, &new, jid);
+        if item != cached_item(account, &old, jid) {
             items.push(item);
         }
     }
@@ -177,11 +177,11 @@ fn current_item(cx: &Context, account: &Account, announced: &Element, version: i
         return announced.clone();
     }
 
-    let item = contacts.get(jid).map(Arc::as_ref);
+    let item = contacts.get(jid).map(Contact::to_item);
     if is_new || contacts.version() == version {
-        account.push_ledger.contact_pushed(jid, item);
+        account.push_ledger.contact_pushed(jid, item.as_ref());
     }
-    item_or_removal(account, jid, item)
+    item_or_removal(account, jid, item.as_ref())
 }
 
 /// Records a gap for each item that has changed since `version`, or for every item if that history is unavailable.
@@ -200,7 +200,7 @@ pub(crate) async fn schedule_changes_since(cx: &Context, session: &Session, vers
         Err(error) if error.is_transient() => gaps.push(Gap::RosterSince(version)),
         Ok(RosterDelta::Full) | Err(_) => {
             if let Some(contacts) = account.loaded_profile().map(Profile::contacts) {
-                gaps.extend(contacts.iter().map(|(jid, _)| Gap::RosterItem(jid.to_string())));
+                gaps.extend(contacts.jids().map(|jid| Gap::RosterItem(jid.to_string())));
             }
         }
     }
@@ -212,9 +212,13 @@ pub(crate) async fn push_again(session: &Session, jid: &str) {
     let account = &session.account;
     let _push_lock = account.roster_push_lock().await;
     if let Some(profile) = account.loaded_profile() {
-        let item = item_or_removal(account, jid, profile.contacts().get(jid).map(Arc::as_ref));
+        let item = cached_item(account, &profile.contacts(), jid);
         send_to_session(session, item_push(&session.jid, item, PARTIAL_VERSION));
     }
+}
+
+fn cached_item(account: &Account, contacts: &Contacts, jid: &str) -> Element {
+    item_or_removal(account, jid, contacts.get(jid).map(Contact::to_item).as_ref())
 }
 
 fn item_or_removal(account: &Account, jid: &str, item: Option<&RosterItem>) -> Element {

@@ -10,7 +10,6 @@ use base::limits::{Bound, Limit, Unit};
 use protocol::{Condition, ErrorType, Jid, PresenceType, StanzaError};
 use router::{Account, Context, Trust};
 
-use super::is_stranger_request;
 use crate::RosterSettings;
 
 /// A quarter of the quota is reserved for local senders.
@@ -76,8 +75,9 @@ pub(crate) fn has_capacity(cx: &Context, account: &Account, from: &Jid, settings
         return true;
     };
     let contacts = profile.contacts();
-    let pending = contacts.iter().filter(|(_, item)| is_stranger_request(item));
-    contacts.get(from.as_str()).is_some() || fits_quota(cx, account, from, pending.map(|(jid, _)| jid), settings)
+    // An unlisted item exists only to hold a stranger's request.
+    let pending = contacts.iter().filter(|item| !item.listed && item.is_pending_in);
+    contacts.get(from.as_str()).is_some() || fits_quota(cx, account, from, pending.map(|item| &item.jid), settings)
 }
 
 /// Counts an over-quota request and returns the error for its sender.

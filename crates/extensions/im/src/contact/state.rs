@@ -1,7 +1,7 @@
 //! RFC 6121 appendix A: subscription states, and how the four types of subscription stanzas change them.
 
 use protocol::PresenceType;
-use router::SharedSubscription;
+use router::{Contact, SharedSubscription};
 use storage::{RosterItem, Subscription};
 
 /// Subscription state between an account and one contact, as the account's server sees it.
@@ -51,6 +51,17 @@ impl State {
             pending_out: item.ask,
             pending_in: item.pending_in.is_some(),
             pre_approved: item.approved,
+        })
+    }
+
+    /// Like [`Self::from_item`], for the cached roster.
+    pub(crate) fn from_contact(contact: Option<&Contact>) -> Self {
+        contact.map_or_else(Self::default, |contact| Self {
+            to: contact.has_subscription_to(),
+            from: contact.has_subscription_from(),
+            pending_out: contact.ask,
+            pending_in: contact.is_pending_in,
+            pre_approved: contact.approved,
         })
     }
 

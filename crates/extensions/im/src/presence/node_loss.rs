@@ -12,9 +12,8 @@ use protocol::{Jid, Kind, PresenceType};
 use router::{Account, Context, Gap, RoutingState, Session, SessionEntry};
 use storage::AccountId;
 
-use crate::contact::{
-    State,
-    audience::{available_sessions, copy_addressed_to, is_visible, may_see, try_send_to_session, unavailable},
+use crate::contact::audience::{
+    available_sessions, copy_addressed_to, is_visible, may_see, try_send_to_session, unavailable,
 };
 
 /// Maximum number of sessions on other nodes whose directed presence is tracked. Each session's own node already limits
@@ -269,8 +268,8 @@ fn viewers(cx: &Context, lost: &[Arc<SessionEntry>]) -> HashMap<Jid, Vec<Arc<Ses
 fn watched_by_roster(account: &Account) -> impl Iterator<Item = Jid> + use<> {
     let contacts = account.loaded_profile().map(|profile| {
         let contacts = profile.contacts();
-        let subscriptions = contacts.iter().filter(|(_, item)| State::from_item(Some(item)).to);
-        subscriptions.map(|(jid, _)| jid.clone()).collect::<Vec<_>>()
+        let subscriptions = contacts.iter().filter(|contact| contact.has_subscription_to());
+        subscriptions.map(|contact| contact.jid.clone()).collect::<Vec<_>>()
     });
     contacts.into_iter().flatten().chain([account.jid.clone()])
 }

@@ -1,15 +1,15 @@
 //! The per-account data that routing needs: roster, blocklist and archive preferences.
 
 use std::{
-    collections::{BTreeSet, HashMap, HashSet},
+    collections::{BTreeSet, HashSet},
     sync::Arc,
 };
 
 use arc_swap::{ArcSwap, ArcSwapOption, Guard};
 use protocol::Jid;
-use storage::{ArchivePreferences, PushRegistration, RosterItem, Storage, StorageError, StrangerPolicy, Subscription};
+use storage::{ArchivePreferences, PushRegistration, RosterItem, Storage, StorageError, StrangerPolicy};
 
-use super::Account;
+use super::{Account, Contacts};
 
 /// An account's roster, blocklist, archive preferences and push registrations, loaded on its first session or stanza.
 #[derive(Debug)]
@@ -19,17 +19,6 @@ pub struct Profile {
     pub(super) archive: ArcSwapOption<ArchivePreferences>,
     pub(super) stranger_policy: ArcSwapOption<StrangerPolicy>,
     pub(super) push: ArcSwap<Vec<Arc<PushRegistration>>>,
-}
-
-/// An account's roster, including pending subscription requests from JIDs that the user has not added.
-#[derive(Debug, Default, Clone)]
-pub struct Contacts {
-    pub(super) items: HashMap<Jid, Arc<RosterItem>>,
-    /// Lower bound on the roster version in the database, or 0 if unknown.
-    pub(super) version: i64,
-    /// Whether some stored items are missing from `items`. A JID stored by an earlier version may now be invalid, or
-    /// normalize to the same JID as another item.
-    has_omitted_items: bool,
 }
 
 /// An account's blocklist (XEP-0191).
@@ -45,30 +34,20 @@ impl Profile {
         let stored = storage.accounts().profile(account.id).await?;
         account.correspondents.add_stored(&stored.correspondents);
         account.registered_rooms.set(stored.rooms);
-        let profile = Self::from_parts(stored.contacts, stored.roster_version, &stored.blocked, stored.archive)
+        let profile = Self::from_parts(&stored.contacts, stored.roster_version, &stored.blocked, stored.archive)
             .with_stranger_policy(stored.strangers);
         profile.set_push_registrations(stored.push);
         Ok(profile)
     }
 
     pub(crate) fn from_parts(
-        items: Vec<RosterItem>,
+        items: &[RosterItem],
         version: i64,
         blocked: &[String],
         archive: Option<ArchivePreferences>,
     ) -> Self {
-        let count = items.len();
-        let items = items
-            .into_iter()
-            .filter_map(|item| Some((item.jid.parse().ok()?, Arc::new(item))));
-        let items: HashMap<_, _> = items.collect();
-        let contacts = Contacts {
-            version,
-            has_omitted_items: items.len() < count,
-            items,
-        };
         Self {
-            contacts: ArcSwap::from_pointee(contacts),
+            contacts: ArcSwap::from_pointee(Contacts::from_stored(items, version)),
             blocked: ArcSwap::from_pointee(BlockedJids::from_stored(blocked)),
             archive: ArcSwapOption::from_pointee(archive),
             stranger_policy: ArcSwapOption::empty(),
@@ -112,7 +91,7 @@ impl Profile {
 
     /// Returns the total number of contacts, blocked JIDs and push registrations.
     pub(crate) fn entry_count(&self) -> usize {
-        self.contacts().items.len() + self.blocked().jids.len() + self.push_registrations().len()
+        self.contacts().iter().len() + self.blocked().jids.len() + self.push_registrations().len()
     }
 
     /// Returns a snapshot of the roster.
@@ -131,44 +110,6 @@ impl Profile {
     #[must_use]
     pub fn archive_preferences(&self) -> Guard<Option<Arc<ArchivePreferences>>> {
         self.archive.load()
-    }
-}
-
-impl Contacts {
-    /// Returns the roster item for a bare JID.
-    #[must_use]
-    pub fn get(&self, bare_jid: &str) -> Option<&Arc<RosterItem>> {
-        self.items.get(bare_jid)
-    }
-
-    /// Returns the roster version. It may lag behind the database but is never ahead of it, so a client that later
-    /// requests the changes since this version misses none.
-    #[must_use]
-    pub fn version(&self) -> i64 {
-        self.version
-    }
-
-    /// Returns whether every stored item is in memory. Items that predate the current JID rules may be omitted.
-    #[must_use]
-    pub fn is_complete(&self) -> bool {
-        !self.has_omitted_items
-    }
-
-    /// Iterates over the items and their normalized bare JIDs, in arbitrary order.
-    pub fn iter(&self) -> impl Iterator<Item = (&Jid, &Arc<RosterItem>)> {
-        self.items.iter()
-    }
-
-    /// Returns whether `bare_jid` is subscribed to the account's presence.
-    pub(crate) fn has_subscription_from(&self, bare_jid: &str) -> bool {
-        self.get(bare_jid)
-            .is_some_and(|item| matches!(item.subscription, Subscription::From | Subscription::Both))
-    }
-
-    /// Returns whether the account is subscribed to the presence of `bare_jid`.
-    pub fn has_subscription_to(&self, bare_jid: &str) -> bool {
-        self.get(bare_jid)
-            .is_some_and(|item| matches!(item.subscription, Subscription::To | Subscription::Both))
     }
 }
 

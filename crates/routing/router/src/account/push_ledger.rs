@@ -14,7 +14,7 @@ use siphasher::sip::SipHasher13;
 use storage::RosterItem;
 use tokio::time::Instant;
 
-use super::{Account, BlockedJids, Contacts, Profile};
+use super::{Account, BlockedJids, Contact, Contacts, Profile};
 use crate::Gap;
 
 /// How long a settled entry is kept, in case its push is lost in a session transfer.
@@ -32,7 +32,7 @@ struct Entries(BTreeMap<Gap, (State, Instant)>);
 #[derive(Debug)]
 enum State {
     /// Pending, with the roster item that the sessions know.
-    Contact(Option<Arc<RosterItem>>),
+    Contact(Option<Contact>),
     /// Pending, with whether the sessions know the JID as blocked.
     Blocked(bool),
     Pushed,
@@ -43,8 +43,10 @@ enum State {
 impl PushLedger {
     /// Records that the sessions were sent this roster item, or its removal.
     pub fn contact_pushed(&self, jid: &str, item: Option<&RosterItem>) {
-        let state = State::Contact(item.cloned().map(Arc::new));
-        self.0.lock().set(Gap::RosterItem(jid.to_owned()), state);
+        let contact = item.and_then(|item| Some(Contact::new(jid.parse().ok()?, item)));
+        self.0
+            .lock()
+            .set(Gap::RosterItem(jid.to_owned()), State::Contact(contact));
     }
 
     /// Records that the sessions are being sent the cached state of a blocklist entry. Returns `false` if a resync has
@@ -78,9 +80,9 @@ impl PushLedger {
         let result = change();
 
         let contacts = profile.contacts();
-        for jid in old_contacts.items.keys().chain(contacts.items.keys()) {
-            let old = old_contacts.items.get(jid);
-            if old != contacts.items.get(jid) {
+        for jid in old_contacts.jids().chain(contacts.jids()) {
+            let old = old_contacts.get(jid.as_str());
+            if old != contacts.get(jid.as_str()) {
                 entries.set_pending(Gap::RosterItem(jid.to_string()), State::Contact(old.cloned()));
             }
         }
@@ -113,8 +115,8 @@ impl PushLedger {
             };
             match (&*state, address.parse::<Jid>()) {
                 (State::Pushed | State::Repaired, _) => continue,
-                (State::Contact(Some(item)), Ok(jid)) => _ = contacts.items.insert(jid, item.clone()),
-                (State::Contact(None), Ok(jid)) => _ = contacts.items.remove(&jid),
+                (State::Contact(Some(contact)), Ok(_)) => contacts.put(contact.clone()),
+                (State::Contact(None), Ok(jid)) => contacts.remove(&jid),
                 (State::Blocked(true), Ok(jid)) => _ = blocked.jids.insert(jid),
                 (State::Blocked(false), Ok(jid)) => _ = blocked.jids.remove(&jid),
                 (_, Err(_)) => {}
@@ -122,7 +124,7 @@ impl PushLedger {
             *state = State::Repaired;
         }
 
-        let known = Profile::from_parts(Vec::new(), 0, &[], None);
+        let known = Profile::from_parts(&[], 0, &[], None);
         known.contacts.store(Arc::new(contacts));
         known.blocked.store(Arc::new(blocked));
         Some(known)

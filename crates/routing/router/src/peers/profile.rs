@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use storage::{AccountId, ArchivePreferences, PushRegistration, RosterItem, Storage, StorageError, StrangerPolicy};
 
 use super::{ClusterState, frame::FindProfile};
-use crate::{Account, Forwarder, account::Profile};
+use crate::{Account, Contact, Forwarder, account::Profile};
 
 /// Time to wait for the database before querying peers.
 const DATABASE_TIMEOUT: Duration = Duration::from_millis(250);
@@ -75,7 +75,7 @@ async fn fetch_from_peers(account: &Account, cluster_state: &ClusterState) -> Op
         .find_map(|(_, response)| response.ok().flatten())?;
 
     let profile =
-        Profile::from_parts(reply.contacts, 0, &reply.blocked, reply.archive).with_stranger_policy(reply.strangers);
+        Profile::from_parts(&reply.contacts, 0, &reply.blocked, reply.archive).with_stranger_policy(reply.strangers);
     profile.set_push_registrations(reply.push);
     account.registered_rooms.set(reply.registered_rooms);
     Some(profile)
@@ -91,11 +91,7 @@ impl Forwarder {
 
         let profile = account.loaded_profile()?;
         let reply = ProfileReply {
-            contacts: profile
-                .contacts()
-                .iter()
-                .map(|(_, item)| RosterItem::clone(item))
-                .collect(),
+            contacts: profile.contacts().iter().map(Contact::to_item).collect(),
             blocked: profile.blocked().addresses().map(str::to_owned).collect(),
             archive: profile.archive_preferences().as_deref().cloned(),
             strangers: profile.stranger_policy(),
