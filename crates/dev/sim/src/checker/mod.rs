@@ -705,25 +705,35 @@ impl Checker<'_> {
     /// One-to-one chat continues without the database, and without a minority of nodes that have exited.
     fn check_continuity(&mut self) {
         let index = self.index;
-        // Send times of the messages since the last delivery.
-        let mut waiting = Vec::new();
+        let mut disconnected = BTreeSet::new();
+        // Number of messages since the last delivery, and when the first of them was sent to a connected user.
+        let mut waiting = 0;
+        let mut due_since = None;
         for (at, event) in index.events {
             match event {
+                Event::LoggedIn(device, _) | Event::Resumed(device, _) => _ = disconnected.remove(device),
+                Event::WentOffline(device) | Event::Disconnected(device, ..) => _ = disconnected.insert(*device),
                 Event::Sent {
-                    to: Entity::User(_), ..
-                } => waiting.push(*at),
+                    to: Entity::User(user), ..
+                } => {
+                    waiting += 1;
+                    if user.devices().iter().any(|device| !disconnected.contains(device)) {
+                        due_since.get_or_insert(*at);
+                    }
+                }
                 Event::Received(Delivery {
                     archive: Entity::User(_),
                     ..
                 }) => {
-                    if waiting.len() >= MIN_INTERRUPTED_MESSAGES
-                        && *at > waiting[0] + MAX_INTERRUPTION
-                        && must_keep_chatting(&index.faults(index.round(waiting[0]).start..*at), index.nodes)
+                    if let Some(since) = due_since.take()
+                        && waiting >= MIN_INTERRUPTED_MESSAGES
+                        && *at > since + MAX_INTERRUPTION
+                        && must_keep_chatting(&index.faults(index.round(since).start..*at), index.nodes)
                     {
-                        let detail = format!("{} messages were sent without any delivery", waiting.len());
-                        self.report(Anomaly::Interruption, waiting[0], detail);
+                        let detail = format!("{waiting} messages were sent without any delivery");
+                        self.report(Anomaly::Interruption, since, detail);
                     }
-                    waiting.clear();
+                    waiting = 0;
                 }
                 _ => {}
             }

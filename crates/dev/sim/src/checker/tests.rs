@@ -774,14 +774,21 @@ fn healthy_node_may_disconnect_only_without_quorum() {
 
 #[test]
 fn chat_continues_during_outage_unless_node_is_silent() {
-    for (fault, delivered_at, expected) in [
-        (Fault::Shutdown(2), 20, &[Interruption][..]),
-        (Fault::Shutdown(2), 15, &[]),
-        (Fault::Pause(2), 20, &[]),
+    for (fault, offline, delivered_at, expected) in [
+        (Fault::Shutdown(2), &[][..], 20, &[Interruption][..]),
+        (Fault::Shutdown(2), &[phone(Bob)], 20, &[Interruption]),
+        (Fault::Shutdown(2), &[phone(Bob), desktop(Bob)], 20, &[]),
+        (Fault::Shutdown(2), &[], 15, &[]),
+        (Fault::Pause(2), &[], 20, &[]),
     ] {
         let mut script = Script::default()
             .fault(fault, 5, 15)
             .fault(Fault::DatabaseOutage, 5, 15);
+        for device in offline {
+            script = script
+                .at(6, Event::WentOffline(*device))
+                .at(19, Event::Resumed(*device, 1));
+        }
         for number in 0..MIN_INTERRUPTED_MESSAGES {
             let id = number.to_string();
             let sent = sent(&id, Alice, TO_BOB);
