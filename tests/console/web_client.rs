@@ -5,6 +5,7 @@ use std::{
     fs,
     net::{Ipv4Addr, SocketAddr},
     path::Path,
+    time::Duration,
 };
 
 use anyhow::{Context as _, Result, anyhow, ensure};
@@ -15,8 +16,11 @@ use tempfile::TempDir;
 use testkit::client::{Client, Connect};
 use tests::support::{process::DOMAIN, tools};
 use tokio::{
-    io::copy_bidirectional,
-    net::{TcpListener, TcpStream},
+    io::{AsyncReadExt as _, AsyncWriteExt as _},
+    net::{
+        TcpListener, TcpStream,
+        tcp::{ReadHalf, WriteHalf},
+    },
     sync::watch,
     task::block_in_place,
 };
@@ -316,6 +320,8 @@ pub(crate) fn require_client() -> Result<()> {
 struct Tunnel {
     address: SocketAddr,
     cut: watch::Sender<()>,
+    /// Changes whenever data passes in either direction.
+    traffic: watch::Receiver<()>,
 }
 
 impl Tunnel {
@@ -324,12 +330,29 @@ impl Tunnel {
         let address = listener.local_addr()?;
         let cut = watch::Sender::new(());
         let cuts = cut.clone();
+        let (on_traffic, traffic) = watch::channel(());
         tokio::spawn(async move {
             while let Ok((browser, _)) = listener.accept().await {
-                tokio::spawn(relay(browser, server, cuts.subscribe()));
+                tokio::spawn(relay(browser, server, cuts.subscribe(), on_traffic.clone()));
             }
         });
-        Ok(Self { address, cut })
+        Ok(Self { address, cut, traffic })
+    }
+
+    /// Waits until the page has stopped talking to the server.
+    async fn wait_until_idle(&self, browser: &Chromium) -> Result<()> {
+        let mut traffic = self.traffic.clone();
+        loop {
+            traffic.mark_unchanged();
+            // On a busy machine, a page may be silent only because it has not run. Reading its text makes it catch up.
+            for _ in 0..4 {
+                tokio::time::sleep(Duration::from_millis(250)).await;
+                browser.text().await?;
+            }
+            if !traffic.has_changed()? {
+                return Ok(());
+            }
+        }
     }
 
     /// Closes all current connections while still accepting new ones. They forward nothing that is sent afterward.
@@ -338,14 +361,30 @@ impl Tunnel {
     }
 }
 
-async fn relay(mut browser: TcpStream, server: SocketAddr, mut cut: watch::Receiver<()>) {
+async fn relay(mut browser: TcpStream, server: SocketAddr, mut cut: watch::Receiver<()>, traffic: watch::Sender<()>) {
     let Ok(mut server) = TcpStream::connect(server).await else {
         return;
     };
+    let (from_browser, to_browser) = browser.split();
+    let (from_server, to_server) = server.split();
+    let upstream = forward(from_browser, to_server, &traffic);
+    let downstream = forward(from_server, to_browser, &traffic);
     tokio::select! {
         biased;
         _ = cut.changed() => {}
-        _ = copy_bidirectional(&mut browser, &mut server) => {}
+        _ = async { tokio::try_join!(upstream, downstream) } => {}
+    }
+}
+
+async fn forward(mut from: ReadHalf<'_>, mut to: WriteHalf<'_>, traffic: &watch::Sender<()>) -> std::io::Result<()> {
+    let mut buffer = vec![0; 8192];
+    loop {
+        let length = from.read(&mut buffer).await?;
+        if length == 0 {
+            return to.shutdown().await;
+        }
+        traffic.send_replace(());
+        to.write_all(&buffer[..length]).await?;
     }
 }
 
@@ -405,11 +444,15 @@ async fn client_resumes_session_after_disconnect_and_reload() -> Result<()> {
         );
         Ok(())
     };
+    // COMPAT(Converse.js, 14): a request that it makes while reconnecting is sent in the middle of SASL. The server has
+    // to reject that, and the client then starts a new session.
+    tunnel.wait_until_idle(&browser).await?;
     tunnel.cut();
     other.send(message("During the cut")).await;
     browser.until("During the cut").await?;
     check_resumed("disconnect")?;
 
+    tunnel.wait_until_idle(&browser).await?;
     browser.page.refresh().await?;
     other.send(message("After the reload")).await;
     browser.until("After the reload").await?;
