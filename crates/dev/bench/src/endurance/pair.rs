@@ -156,6 +156,10 @@ impl SessionHandler for Inboxes {
     }
 
     fn on_stanza(&mut self, session: usize, stanza: &[u8], sessions: &mut Sessions, out: &mut Writers) {
+        // A client that resumes can get the response to a request that the server made for its hibernating session.
+        if stanza.starts_with(b"<iq") && scan::attribute(stanza, b"id").is_some_and(|id| id.starts_with(b"sleep-")) {
+            return;
+        }
         if scan::attribute(stanza, b"type") == Some(b"error") {
             self.first_error
                 .get_or_insert_with(|| String::from_utf8_lossy(stanza).into_owned());

@@ -38,7 +38,7 @@ pub(super) const MAX_PENDING_WRITE_BYTES: usize = 32 << 20;
 const MAX_UNDECIDED_MESSAGES: usize = 20;
 /// Maximum number of message fingerprints that a new session remembers for deduplication.
 const MAX_FINGERPRINTS: usize = 10_000;
-/// IQ ID for the disco#info queries sent to rooms. Responses with this ID are not forwarded to the client.
+/// IQ ID for the disco#info queries sent to rooms. The client gets a response only if it has resumed by then.
 pub(super) const DISCO_ID: &str = "sleep-disco";
 
 pub(crate) const BUFFERED_ROOM_MESSAGES: Limit = Limit {

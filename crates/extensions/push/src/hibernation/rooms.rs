@@ -36,7 +36,7 @@ const MAX_TOTAL_PRESENCE_BYTES: usize = 128 << 10;
 const PING_INTERVAL: Duration = Duration::from_secs(30 * 60);
 /// Initial backoff for retrying a room. Doubles with each attempt, up to [`PING_INTERVAL`].
 const RETRY_DELAY: Duration = Duration::from_secs(2);
-/// IQ ID for self-pings. Responses with this ID are not forwarded to the client.
+/// IQ ID for self-pings. The client gets a response only if it has resumed by then.
 pub(super) const PING_ID: &str = "sleep-ping";
 /// Session flag: [`JoinedRooms`] may miss a join that a room has confirmed. After the client leaves a room, its
 /// messages may still be on their way, even to the session's next node. A kick or a rejection may cross a join that
