@@ -6,7 +6,7 @@
 #
 # `cargo xtask package` also uses this file, overriding the `files` stage with prebuilt files.
 
-FROM docker.io/library/rust:1.95-bookworm AS build
+FROM docker.io/library/rust:1.100-bookworm AS build
 WORKDIR /source
 COPY . .
 RUN cargo xtask package --image-files /files

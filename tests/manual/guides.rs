@@ -94,7 +94,7 @@ fn guide_fails_at_first_bad_command() -> Result<()> {
         ("<!-- test: grep absent $OUTPUT -->", "grep"),
     ] {
         fs::write(&guide, format!("```sh\nhearth --version\n```\n\n{wrong}\n"))?;
-        let failure = run(&guide).err().map(|failure| failure.to_string()).unwrap_or_default();
+        let failure = run(&guide).err().map_or_default(|failure| failure.to_string());
         ensure!(
             failure.contains("line 5") && failure.contains(error),
             "{wrong}: {failure}"

@@ -303,7 +303,7 @@ async fn contact(client: &mut Client, name: &str) -> String {
     let response = client.send_iq("get", None, "<query xmlns='jabber:iq:roster'/>").await;
     let mut items = response.find("query", protocol::ns::ROSTER).unwrap().elements();
     let item = items.find(|item| item.get("jid") == Some(&format!("{name}@{DOMAIN}")));
-    item.map(Element::to_xml).unwrap_or_default()
+    item.map_or_default(Element::to_xml)
 }
 
 #[track_caller]

@@ -123,7 +123,7 @@ fn backend_settings_snapshot() -> Result<()> {
             };
             let meaning = prose(&format!("{}. {}{secret}", setting.label.0, setting.doc.0));
             let default = Some(setting.default.to_string()).filter(|text| !text.is_empty());
-            let default = default.map(|text| prose(&format!("`{text}`"))).unwrap_or_default();
+            let default = default.map_or_default(|text| prose(&format!("`{text}`")));
             writeln!(page, "| `{}` | {meaning} | {default} |", setting.name)?;
         }
     }

@@ -107,7 +107,7 @@ pub(super) async fn set_password(caller: Caller, forms: SubmittedForms) -> Resul
             password,
         })
         .await?;
-    let reminder = changed.reminder().map(|text| format!(" {text}")).unwrap_or_default();
+    let reminder = changed.reminder().map_or_default(|text| format!(" {text}"));
     Ok(Report::note(format!(
         "Password changed for {jid}, {}.{reminder}",
         counted(changed.closed_sessions, "session closed", "sessions closed")

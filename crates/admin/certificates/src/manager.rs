@@ -395,7 +395,7 @@ impl CertificateManager {
         let leaf = leaf.and_then(|pair| CertificateDetails::parse(pair.chain().first()?).ok());
         Ok(CertificateResponse::Installed {
             hosts,
-            fingerprint: leaf.map(|leaf| leaf.fingerprint).unwrap_or_default(),
+            fingerprint: leaf.map_or_default(|leaf| leaf.fingerprint),
         })
     }
 }

@@ -54,7 +54,6 @@ pub enum Failure {
 
 impl Failure {
     /// Prints the error to standard error and returns the exit code.
-    #[must_use]
     pub fn report(&self) -> ExitCode {
         let (text, status) = match self {
             Self::Operation(text) => (text, 1),

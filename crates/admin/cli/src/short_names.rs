@@ -11,7 +11,7 @@
 //! The host has to be queried from the server, so the arguments are parsed twice: once to find the short names, and
 //! again with the expansions substituted.
 
-use std::{collections::HashMap, convert::Infallible};
+use std::collections::HashMap;
 
 use clap::{Arg, ArgMatches, Command};
 use ops::{accounts::ShowAccount, properties::ShowProperty};
@@ -149,9 +149,8 @@ fn with_substitutions(command: Command, path: &[&str], names: HashMap<String, Ha
     }
     // `mut_arg` would change the order of the arguments.
     command.mut_args(|argument| match names.get(argument.get_id().as_str()).cloned() {
-        Some(full) => argument.value_parser(move |value: &str| {
-            Ok::<_, Infallible>(full.get(value).map_or(value, String::as_str).to_owned())
-        }),
+        Some(full) => argument
+            .value_parser(move |value: &str| Ok::<_, !>(full.get(value).map_or(value, String::as_str).to_owned())),
         None => argument,
     })
 }

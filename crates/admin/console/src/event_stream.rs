@@ -1,7 +1,7 @@
 //! Live page updates over server-sent events (SSE). An event's name identifies a page element, and its data is the new
 //! HTML for that element.
 
-use std::{convert::Infallible, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use askama::Template;
 use axum::{
@@ -129,7 +129,7 @@ fn open_stream(request: PageRequest, source: impl Source, limit: &Arc<Semaphore>
     let events = stream::unfold(stream, move |mut stream| {
         locale.clone().scope(async move {
             let event = stream.next().await?;
-            Some((Ok::<_, Infallible>(event), stream))
+            Some((Ok::<_, !>(event), stream))
         })
     });
     Sse::new(events)

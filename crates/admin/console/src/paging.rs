@@ -60,7 +60,7 @@ impl Paging {
         let number = number.filter(|number| *number > 0);
 
         let link = |cursor: &str, number: Option<u32>, trail: &[&str], size: u32| {
-            let number = number.map(|number| number.to_string()).unwrap_or_default();
+            let number = number.map_or_default(|number| number.to_string());
             let size = if size == default_size {
                 String::new()
             } else {
@@ -89,7 +89,7 @@ impl Paging {
         let is_paginated = !is_first || next.is_some() || size != default_size;
         let sizes = if is_paginated { SIZES.to_vec() } else { Vec::new() };
         Self {
-            position: number.map(|number| t1("Page {0}", number)).unwrap_or_default(),
+            position: number.map_or_default(|number| t1("Page {0}", number)),
             offset: number.map(|number| u64::from(number - 1) * u64::from(size)),
             sizes: sizes
                 .into_iter()

@@ -129,10 +129,7 @@ impl Operation for DeleteFile {
         // Record the file's handle. The request may contain the secret ID from the download URL, which would let
         // readers of the audit log download the file if the deletion failed.
         let file = self.find(cx).await.map(File::from);
-        Some(
-            file.map(|file| Entry::new(file.id).before(file.owner))
-                .unwrap_or_default(),
-        )
+        Some(file.map_or_default(|file| Entry::new(file.id).before(file.owner)))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {

@@ -442,10 +442,9 @@ impl PubsubNodeInfo {
         Self {
             access: config
                 .as_ref()
-                .map(|config| config.access.as_str())
-                .unwrap_or_default()
+                .map_or_default(|config| config.access.as_str())
                 .to_owned(),
-            title: config.map(|config| config.title).unwrap_or_default(),
+            title: config.map_or_default(|config| config.title),
             name: node.name,
             creator: node.creator,
             created_at: node.created_at,

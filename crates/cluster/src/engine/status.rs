@@ -164,8 +164,7 @@ impl Driver {
             addresses: self
                 .incarnation
                 .as_ref()
-                .map(|incarnation| incarnation.links.addresses().to_vec())
-                .unwrap_or_default(),
+                .map_or_default(|incarnation| incarnation.links.addresses().to_vec()),
             rejected: self.server_keys.rejected_peers(),
         };
         if let Some(consensus) = self
@@ -204,8 +203,7 @@ impl Driver {
                 addresses: self
                     .incarnation
                     .as_ref()
-                    .map(|incarnation| incarnation.advertised_addresses.clone())
-                    .unwrap_or_default(),
+                    .map_or_default(|incarnation| incarnation.advertised_addresses.clone()),
             },
         };
         // ID 0 is a placeholder that is used after leaving, until a new node ID has been allocated. Keep the old ID

@@ -63,6 +63,7 @@ impl PeerNetwork {
         postcard::from_bytes(&response).map_err(|_| CallError::Failed(Bytes::new()))
     }
 
+    #[expect(clippy::result_large_err, reason = "openraft dictates the error type")]
     async fn send_request(&self, request: Request, action: RPCTypes, option: RPCOption) -> Result<Reply, RpcError> {
         let timeout = option.hard_ttl().max(MIN_RPC_TIMEOUT);
         self.call(request, timeout).await.map_err(|error| match error {

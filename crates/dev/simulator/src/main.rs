@@ -113,7 +113,7 @@ impl Options {
             churn: self.churn,
             without: self.without.clone(),
             planted_bug: self.plant,
-            log: self.log.as_ref().map(Targets::to_string).unwrap_or_default(),
+            log: self.log.as_ref().map_or_default(Targets::to_string),
         }
     }
 

@@ -217,7 +217,7 @@ impl Client {
     pub async fn send_iq(&mut self, kind: &str, to: Option<&str>, payload: &str) -> Element {
         self.next_id += 1;
         let id = format!("ask{}", self.next_id);
-        let to = to.map(|to| format!(" to='{to}'")).unwrap_or_default();
+        let to = to.map_or_default(|to| format!(" to='{to}'"));
         self.send(format!("<iq type='{kind}' id='{id}'{to}>{payload}</iq>"))
             .await;
         self.receive(|element| element.name == "iq" && element.get("id") == Some(&id))

@@ -88,7 +88,7 @@ async fn host_items(request: &Request) -> IqResult {
 }
 
 fn target_host(request: &Request) -> &str {
-    request.stanza.to.as_ref().map(Jid::domain).unwrap_or_default()
+    request.stanza.to.as_ref().map_or_default(Jid::domain)
 }
 
 /// Delegates the query to the feature that owns the requested disco node, if there is one.

@@ -90,7 +90,7 @@ impl UploadService {
 
 /// Returns the sender's session, or `forbidden` unless the sender is a registered user of the service's host.
 fn uploader<'a>(flow: &RoutingState<'a>) -> Result<&'a Arc<Session>, StanzaError> {
-    let service = flow.stanza.to.as_ref().map(Jid::domain).unwrap_or_default();
+    let service = flow.stanza.to.as_ref().map_or_default(Jid::domain);
     let host = service.strip_prefix(UploadService::PREFIX);
     let sender = flow.sender_session.filter(|session| {
         let account = &session.account;

@@ -313,8 +313,7 @@ impl Action {
     #[must_use]
     pub fn name(self) -> String {
         self.to_possible_value()
-            .map(|value| value.get_name().to_owned())
-            .unwrap_or_default()
+            .map_or_default(|value| value.get_name().to_owned())
     }
 
     /// Returns whether the action carries text that one user wrote for others.
@@ -332,8 +331,7 @@ impl Effect {
     #[must_use]
     pub fn name(self) -> String {
         self.to_possible_value()
-            .map(|value| value.get_name().to_owned())
-            .unwrap_or_default()
+            .map_or_default(|value| value.get_name().to_owned())
     }
 }
 

@@ -334,7 +334,7 @@ impl Row {
             role: self.occupant.role.as_str().to_owned(),
             affiliation: self.affiliation.as_str().to_owned(),
             version: self.occupant.version,
-            presence: presence.map(|stanza| stanza.to_xml().into_bytes()).unwrap_or_default(),
+            presence: presence.map_or_default(|stanza| stanza.to_xml().into_bytes()),
         }
     }
 }

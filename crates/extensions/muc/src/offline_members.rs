@@ -106,7 +106,7 @@ impl AbsentMemberQueue {
         if current_batch.is_none() {
             cx.spawn(send_batches(cx.clone(), Arc::clone(&self.0)));
         }
-        let mut messages = current_batch.map(|batch| batch.messages).unwrap_or_default();
+        let mut messages = current_batch.map_or_default(|batch| batch.messages);
         messages.push(message);
         let room = room.clone();
         *queue = Some(Batch { room, messages });

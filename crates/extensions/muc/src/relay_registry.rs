@@ -169,10 +169,7 @@ impl Relays {
     /// Returns the standing of a session that this node serves.
     pub(crate) fn standing(&self, room: &Jid, session: &Jid) -> Standing {
         let relays = self.0.lock();
-        relays
-            .get(room)
-            .map(|entry| entry.standings.get(session))
-            .unwrap_or_default()
+        relays.get(room).map_or_default(|entry| entry.standings.get(session))
     }
 
     /// Sends an event to a room's relay without starting one. Returns `false` if there is none.

@@ -235,10 +235,7 @@ fn parse_available(stanza: &Stanza, nick: Option<&str>, room: &Jid) -> Result<Pr
     Ok(PresenceRequest::Join(Join {
         nick: nick.ok_or_else(nickname_required)?,
         password: join.find("password", ns::MUC).map(Element::own_text),
-        history: join
-            .find("history", ns::MUC)
-            .map(HistoryLimits::parse)
-            .unwrap_or_default(),
+        history: join.find("history", ns::MUC).map_or_default(HistoryLimits::parse),
         subscription: Subscription::find_in(&join),
         is_legacy: join.find("legacy", LEGACY_JOIN_NS).is_some(),
     }))

@@ -140,11 +140,7 @@ impl RequestInputs {
         Self {
             settings: shared.settings.load_full(),
             hmac_key: Arc::clone(&shared.hmac_key),
-            archive_features: shared
-                .archive
-                .get()
-                .map(|archive| archive.features())
-                .unwrap_or_default(),
+            archive_features: shared.archive.get().map_or_default(|archive| archive.features()),
             clock: Arc::clone(cx.storage().clock()),
             node: cx.node(),
             session_id: None,

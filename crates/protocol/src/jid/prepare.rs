@@ -138,8 +138,8 @@ mod pair {
 
 /// Returns the union of the `pair` flags of all adjacent bytes in `name`.
 fn byte_pairs(name: &str) -> u8 {
-    let after = name.bytes().chain([b'.']);
-    let before = [b'.'].into_iter().chain(name.bytes());
+    let after = name.bytes().chain(std::iter::once(b'.'));
+    let before = std::iter::once(b'.').chain(name.bytes());
     before.zip(after).fold(0, |classes, bytes| {
         classes
             | match bytes {

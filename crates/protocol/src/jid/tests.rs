@@ -299,8 +299,8 @@ fn any_jid() -> impl Strategy<Value = String> {
         proptest::option::of(part),
     );
     parts.prop_map(|(local, domain, resource)| {
-        let local = local.map(|local| format!("{local}@")).unwrap_or_default();
-        let resource = resource.map(|resource| format!("/{resource}")).unwrap_or_default();
+        let local = local.map_or_default(|local| format!("{local}@"));
+        let resource = resource.map_or_default(|resource| format!("/{resource}"));
         format!("{local}{domain}{resource}")
     })
 }

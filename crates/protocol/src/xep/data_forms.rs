@@ -150,10 +150,7 @@ impl Form {
             title: child_text(element, "title"),
             instructions: child_texts(element, "instructions"),
             fields: parse_fields(element),
-            reported: element
-                .find("reported", ns::DATA_FORMS)
-                .map(parse_fields)
-                .unwrap_or_default(),
+            reported: element.find("reported", ns::DATA_FORMS).map_or_default(parse_fields),
             items: children(element, "item").map(parse_fields).collect(),
             extensions: element
                 .elements()

@@ -203,7 +203,7 @@ pub fn fields_from_vcard(card: &Element) -> UserFields {
         let found = path
             .iter()
             .try_fold(card, |element, name| element.find(name, ns::VCARD));
-        found.map(Element::own_text).unwrap_or_default().trim().to_owned()
+        found.map_or_default(Element::own_text).trim().to_owned()
     };
     let first = text(&["N", "GIVEN"]);
     let last = text(&["N", "FAMILY"]);

@@ -131,8 +131,7 @@ impl Field {
         for component in self.components {
             let content = part
                 .find(component.vcard4_name, ns::VCARD4)
-                .map(Element::own_text)
-                .unwrap_or_default();
+                .map_or_default(Element::own_text);
             let content = content.trim();
             let content = content.strip_prefix(component.scheme).unwrap_or(content);
             if content.is_empty() || seen.contains(&component.temp_name) {
@@ -168,7 +167,7 @@ impl Field {
         for component in self.components {
             let content = match component.temp_name {
                 "" => part.own_text(),
-                name => part.find(name, ns::VCARD).map(Element::own_text).unwrap_or_default(),
+                name => part.find(name, ns::VCARD).map_or_default(Element::own_text),
             };
             if content.trim().is_empty() || seen.contains(&component.temp_name) {
                 continue;

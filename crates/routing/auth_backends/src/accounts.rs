@@ -64,9 +64,7 @@ pub(crate) enum UpdateTrigger {
 
 /// Returns the account's username in its backend, or an empty string if it is unknown.
 pub(crate) fn backend_username(account: Option<&StoredAccount>) -> String {
-    account
-        .map(|account| LinkData::from_link(&account.link).name)
-        .unwrap_or_default()
+    account.map_or_default(|account| LinkData::from_link(&account.link).name)
 }
 
 impl BackendRegistry {

@@ -140,7 +140,7 @@ impl BackendRegistry {
         }
 
         let values = after.values(Kind::from_name(&after.kind)?)?;
-        let url = values.0.get("url").map(ToString::to_string).unwrap_or_default();
+        let url = values.0.get("url").map_or_default(ToString::to_string);
         if let Some(file) = ForeignDatabase::sqlite_file(&url)
             && !path::absolute(&file).is_ok_and(|file| self.allowed_sqlite_files.load().contains(&file))
         {

@@ -112,7 +112,7 @@ impl Server {
                     Some(error) => stanza.bounce(&error),
                     None if matches!(stanza.kind, Kind::Message(_)) => None,
                     None => Some(Stanza {
-                        children: response.map(|response| response.children).unwrap_or_default(),
+                        children: response.map_or_default(|response| response.children),
                         ..stanza.result(None)
                     }),
                 },

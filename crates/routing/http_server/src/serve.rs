@@ -1,7 +1,6 @@
 //! A general-purpose HTTP listener with limits on connections, header size and request duration.
 
 use std::{
-    convert::Infallible,
     net::{IpAddr, SocketAddr},
     sync::Arc,
     time::Duration,
@@ -197,7 +196,7 @@ impl Server {
             let response = base::limits::with_client(network, service.call(request.map(CoalescedBody::new)));
             async move {
                 let Ok(response) = response.await;
-                Ok::<_, Infallible>(security_headers::apply_defaults(response).map(|body| BusyBody::new(body, busy)))
+                Ok::<_, !>(security_headers::apply_defaults(response).map(|body| BusyBody::new(body, busy)))
             }
         });
         let connection = http.serve_connection(TokioIo::new(stream), service);

@@ -2,7 +2,6 @@
 #![allow(clippy::unwrap_used)]
 
 use std::{
-    convert::Infallible,
     net::{IpAddr, SocketAddr},
     sync::Arc,
     time::{Duration, Instant},
@@ -236,7 +235,7 @@ fn long_response(chunk_bytes: usize, time: Duration) -> Body {
         tokio::time::sleep(Duration::from_millis(1)).await;
         let is_over = start.elapsed() > time;
         let part = if is_over { b"end".to_vec() } else { vec![0; chunk_bytes] };
-        Some((Ok::<_, Infallible>(part), is_over))
+        Some((Ok::<_, !>(part), is_over))
     });
     Body::from_stream(parts)
 }

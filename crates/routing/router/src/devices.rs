@@ -230,10 +230,7 @@ impl Session {
     /// Returns the session's joined rooms, for handover to another node.
     #[must_use]
     pub fn joined_rooms(&self) -> Vec<JoinedRoom> {
-        self.device
-            .get()
-            .map(|device| device.joined_rooms())
-            .unwrap_or_default()
+        self.device.get().map_or_default(|device| device.joined_rooms())
     }
 
     /// Returns whether a room has revealed the session's full JID to the stranger `sender`.
@@ -245,10 +242,7 @@ impl Session {
 
     /// Returns the bare JIDs of all strangers to whom a room has revealed the session's full JID.
     pub(crate) fn room_viewers(&self) -> Vec<String> {
-        self.device
-            .get()
-            .map(|device| device.room_viewers())
-            .unwrap_or_default()
+        self.device.get().map_or_default(|device| device.room_viewers())
     }
 }
 

@@ -325,7 +325,7 @@ impl InFlight {
         if entry.local.len() == before || !entry.is_free() {
             return Origins::new();
         }
-        let origins = state.remove(row).map(|entry| entry.origins).unwrap_or_default();
+        let origins = state.remove(row).map_or_default(|entry| entry.origins);
         if !is_acknowledged {
             state.record_returned(row, &origins);
         } else if !origins.is_empty() {
@@ -430,11 +430,7 @@ impl InFlight {
     /// Returns the peers that the row was sent to, or nothing if the row is unknown, or held or locked locally.
     pub(crate) fn forwarded_only_to(&self, row: LogId) -> Vec<u64> {
         let state = self.state.lock();
-        state
-            .rows
-            .get(&row)
-            .map(InFlightMessage::forwarded_only_to)
-            .unwrap_or_default()
+        state.rows.get(&row).map_or_default(InFlightMessage::forwarded_only_to)
     }
 }
 

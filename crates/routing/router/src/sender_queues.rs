@@ -257,7 +257,7 @@ impl HookTimer {
 
     fn is_slow(&self) -> bool {
         let time = self.0.lock();
-        let running = time.running_since.map(|since| since.elapsed()).unwrap_or_default();
+        let running = time.running_since.map_or_default(|since| since.elapsed());
         time.finished + running >= SLOW_THRESHOLD
     }
 }

@@ -90,7 +90,7 @@ impl SessionDirectory {
     pub fn insert(&self, session: &Arc<Session>, max: usize) -> Result<(), InsertError> {
         let mut shard = self.shard(session.jid.bare_str()).write();
         let others = shard.get(session.jid.bare_str());
-        let others = others.map(SmallVec::as_slice).unwrap_or_default();
+        let others = others.map_or_default(SmallVec::as_slice);
         if let Some(other) = others.iter().find(|other| other.jid == session.jid) {
             return Err(InsertError::Conflict(other.clone()));
         }

@@ -3,7 +3,6 @@
 
 use std::{
     borrow::Borrow,
-    convert::Infallible,
     task::{Context, Poll},
     time::Duration,
 };
@@ -102,7 +101,7 @@ impl OpenStream {
 
     /// Writes stanzas from `queue` without reading, for use while the owner applies backpressure. Never completes; a
     /// lost connection is left for [`Self::poll_event`] to report.
-    pub fn poll_write<T: Borrow<Stanza>>(&mut self, cx: &mut Context<'_>, queue: &StanzaQueue<T>) -> Poll<Infallible> {
+    pub fn poll_write<T: Borrow<Stanza>>(&mut self, cx: &mut Context<'_>, queue: &StanzaQueue<T>) -> Poll<!> {
         self.timers.defer_read_timeouts();
         loop {
             self.write_queued(cx, queue);

@@ -2,7 +2,7 @@
 //!
 //! It serves the REST API over a Unix socket and authenticates callers by their peer credentials instead of a token.
 
-use std::{convert::Infallible, fs, io, os::unix::fs::PermissionsExt, path::Path, sync::Arc, time::Duration};
+use std::{fs, io, os::unix::fs::PermissionsExt, path::Path, sync::Arc, time::Duration};
 
 use api::LocalApi;
 use hyper::{Request, body::Incoming, server::conn::http1, service::service_fn};
@@ -79,7 +79,7 @@ pub(crate) async fn serve_connection(
     let api = service_fn(move |request: Request<Incoming>| {
         let api = api.clone();
         let actor = actor.clone();
-        async move { Ok::<_, Infallible>(api.respond(actor, request).await) }
+        async move { Ok::<_, !>(api.respond(actor, request).await) }
     });
     let mut http = http1::Builder::new();
     http.timer(TokioTimer::new()).header_read_timeout(IDLE_TIMEOUT);

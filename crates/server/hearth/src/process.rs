@@ -69,7 +69,7 @@ pub(crate) fn file_limit() -> (u64, u64) {
 pub(crate) fn install_panic_hook() {
     panic::set_hook(Box::new(|info| {
         base::metrics::PANICS.increment();
-        let location = info.location().map(ToString::to_string).unwrap_or_default();
+        let location = info.location().map_or_default(ToString::to_string);
         let thread = std::thread::current();
         tracing::error!(
             location,

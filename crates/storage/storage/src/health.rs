@@ -191,7 +191,7 @@ impl Diagnostics {
     /// Returns the failover risks that this node detected within the last ten seconds, without querying the database.
     #[must_use]
     pub fn failover_risks(&self) -> Vec<FailoverRisk> {
-        self.db.primary().map(Primary::risks).unwrap_or_default()
+        self.db.primary().map_or_default(Primary::risks)
     }
 
     /// Returns when any node last detected that a database failover had lost commits.

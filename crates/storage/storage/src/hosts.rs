@@ -163,8 +163,7 @@ impl Hosts {
                     strangers: row
                         .maybe_text(3)?
                         .as_deref()
-                        .map(StrangerPolicy::from_stored)
-                        .unwrap_or_default(),
+                        .map_or_default(StrangerPolicy::from_stored),
                     room_services: service.into_iter().collect(),
                     compliance: ComplianceSettings::read(&row, 8)?,
                 }),

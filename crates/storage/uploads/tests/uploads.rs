@@ -2,7 +2,6 @@
 #![allow(clippy::unwrap_used, missing_docs)]
 
 use std::{
-    convert::Infallible,
     ops::Range,
     sync::{
         Arc,
@@ -122,7 +121,7 @@ impl World {
         };
         let pieces: Vec<_> = pieces
             .iter()
-            .map(|piece| Ok::<_, Infallible>(Bytes::copy_from_slice(piece)))
+            .map(|piece| Ok::<_, !>(Bytes::copy_from_slice(piece)))
             .collect();
         self.files.receive(request, stream::iter(pieces)).await
     }
@@ -343,7 +342,7 @@ async fn files_are_deleted_on_expiry_and_account_deletion() {
 async fn endless_upload_is_aborted_at_slot_size() {
     let world = World::with(Settings::default()).await;
     let slot = world.slot("a", 100, "").await.unwrap();
-    let endless = stream::repeat(()).map(|()| Ok::<_, Infallible>(Bytes::from_static(&[0; 64])));
+    let endless = stream::repeat(()).map(|()| Ok::<_, !>(Bytes::from_static(&[0; 64])));
     let (path, permission) = slot.put.split_once("?permission=").unwrap();
     let request = UploadRequest {
         id: path.split('/').nth(4).unwrap(),
@@ -372,9 +371,7 @@ async fn slow_uploads_do_not_starve_other_accounts() {
                 bytes: Some(3),
                 media_type: "",
             };
-            files
-                .receive(request, stream::pending::<Result<Bytes, Infallible>>())
-                .await
+            files.receive(request, stream::pending::<Result<Bytes, !>>()).await
         });
     }
     tokio::task::yield_now().await;

@@ -66,7 +66,7 @@ pub(crate) fn admin_node(name: &str) -> String {
 
 /// Sends an IQ and returns the response. Without `to`, the IQ goes to the sender's own account.
 pub(crate) async fn send_iq(client: &mut Client, to: Option<&str>, kind: &str, payload: &str) -> Element {
-    let to = to.map(|to| format!(" to='{to}'")).unwrap_or_default();
+    let to = to.map_or_default(|to| format!(" to='{to}'"));
     client
         .sends(&format!("<iq type='{kind}' id='q'{to}>{payload}</iq>"))
         .await;
@@ -92,7 +92,7 @@ pub(crate) async fn run_node(
     session: Option<&str>,
     fields: &[(&str, &str)],
 ) -> Element {
-    let session = session.map(|id| format!(" sessionid='{id}'")).unwrap_or_default();
+    let session = session.map_or_default(|id| format!(" sessionid='{id}'"));
     let form = match session.as_str() {
         "" => String::new(),
         _ => submit_form_xml(fields),
@@ -141,8 +141,5 @@ pub(crate) fn expect_error(response: &Element, condition: &str) -> String {
     let error = response.find("error", ns::CLIENT);
     let error = error.unwrap_or_else(|| panic!("no error in {xml}"));
     assert!(error.find(condition, ns::STANZA_ERRORS).is_some(), "{xml}");
-    error
-        .find("text", ns::STANZA_ERRORS)
-        .map(Element::own_text)
-        .unwrap_or_default()
+    error.find("text", ns::STANZA_ERRORS).map_or_default(Element::own_text)
 }

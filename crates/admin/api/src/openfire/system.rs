@@ -139,7 +139,7 @@ async fn fetch_sessions(call: &Call, jid: &str) -> Result<Vec<Session>, ApiError
 }
 
 async fn list_sessions(call: &Call, user: Option<&str>) -> ApiResult {
-    let all = fetch_sessions(call, &user.map(|user| call.account_jid(user)).unwrap_or_default()).await?;
+    let all = fetch_sessions(call, &user.map_or_default(|user| call.account_jid(user))).await?;
     let local_node = call
         .run_as_server(ShowCluster {})
         .await
@@ -322,10 +322,7 @@ async fn audit_log(call: &Call) -> ApiResult {
         && let Some(after) = next
     {
         let request = ListAuditLog {
-            actor: call
-                .parameter("username")
-                .map(|name| call.to_jid(name))
-                .unwrap_or_default(),
+            actor: call.parameter("username").map_or_default(|name| call.to_jid(name)),
             since: time("startTime"),
             until: time("endTime"),
             page: ops::Page::after(&after, ops::MAX_PAGE_SIZE),

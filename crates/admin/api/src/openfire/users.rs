@@ -228,7 +228,7 @@ pub(super) async fn put_contact(
                 contact,
             ));
         }
-        (existing, _) => existing.map(|entry| (entry.name, entry.groups)).unwrap_or_default(),
+        (existing, _) => existing.map_or_default(|entry| (entry.name, entry.groups)),
     };
 
     let subscription = match string_field(item, "subscriptionType").map(|number| number.parse::<usize>().ok()) {

@@ -339,7 +339,7 @@ impl Backup {
     /// Formats a one-line summary for CLI output.
     #[must_use]
     pub fn summary_line(&self) -> String {
-        let size = self.bytes.map(|bytes| format!(", {bytes} bytes")).unwrap_or_default();
+        let size = self.bytes.map_or_default(|bytes| format!(", {bytes} bytes"));
         format!(
             "{}/{} by {}{size}: {}",
             self.location,

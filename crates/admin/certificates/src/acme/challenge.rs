@@ -44,7 +44,7 @@ pub fn challenge_router(acme: Acme) -> Router {
 }
 
 async fn challenge(State(state): State<ChallengeState>, token: Result<Path<String>, PathRejection>) -> Response {
-    let token = token.map(|Path(token)| token).unwrap_or_default();
+    let token = token.map_or_default(|Path(token)| token);
     if !is_token(&token) {
         return respond(Ok(None));
     }

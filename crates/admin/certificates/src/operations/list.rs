@@ -140,10 +140,7 @@ impl Command for ListCertificates {
                 let column = |take: fn(&CertificateFacts) -> String| or_dash(host.chain.first().map(take));
                 [
                     host.host.clone(),
-                    host.advice
-                        .first()
-                        .map(|text| host.state.label(text))
-                        .unwrap_or_default(),
+                    host.advice.first().map_or_default(|text| host.state.label(text)),
                     column(|leaf| format_timestamp(leaf.not_after)),
                     column(|leaf| leaf.key.clone()),
                     column(|leaf| leaf.issuer.clone()),

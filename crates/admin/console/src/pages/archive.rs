@@ -60,7 +60,7 @@ pub(super) struct LimitFields {
 
 impl LimitFields {
     pub(super) fn new(limits: ArchiveLimits) -> Self {
-        let format_limit = |limit: Option<u32>| limit.map(|limit| limit.to_string()).unwrap_or_default();
+        let format_limit = |limit: Option<u32>| limit.map_or_default(|limit| limit.to_string());
         Self {
             days: format_limit(limits.keep_days),
             messages: format_limit(limits.max_messages),

@@ -165,7 +165,7 @@ impl SelectedNode {
             name: name.map_or_else(|| t("this node").to_owned(), |node| node.name.clone()),
             others: others.collect(),
             node: selected.as_ref().map(|node| node.id),
-            link_name: selected.map(|node| node.link_name).unwrap_or_default(),
+            link_name: selected.map_or_default(|node| node.link_name),
             nodes,
         })
     }

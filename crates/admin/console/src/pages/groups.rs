@@ -102,7 +102,7 @@ pub(crate) fn describe_visibility(sharing: &Sharing) -> String {
 pub(crate) fn parse_form(fields: &Fields) -> GroupForm {
     let value = fields.raw("shown_to");
     let shown = VISIBILITY_CHOICES.iter().find(|(name, ..)| *name == value);
-    let shown_to = shown.map(|(_, shown, _)| *shown).unwrap_or_default();
+    let shown_to = shown.map_or_default(|(_, shown, _)| *shown);
     // The form hides the list of viewer groups when it does not apply, but the browser still submits it.
     let viewers = if shown_to.has_viewers() {
         non_empty_lines(fields.raw("viewers"))

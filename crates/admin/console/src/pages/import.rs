@@ -84,10 +84,7 @@ async fn show(request: &PageRequest, failure: Option<OpsError>) -> PageResult {
     let last = request.call(ShowImport).await?;
     let page = Page {
         layout: request.layout(t("Migrate from Openfire")).await,
-        options: last
-            .as_ref()
-            .map(|last| last.request.options.clone())
-            .unwrap_or_default(),
+        options: last.as_ref().map_or_default(|last| last.request.options.clone()),
         last,
         error: failure.as_ref().map(translate_message),
     };

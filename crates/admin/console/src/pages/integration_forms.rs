@@ -198,7 +198,7 @@ impl Field {
             label: self.label,
             input,
             hint,
-            choices: options.map(|options| choices(options, &entries)).unwrap_or_default(),
+            choices: options.map_or_default(|options| choices(options, &entries)),
             text: entries.join("\n"),
         }
     }

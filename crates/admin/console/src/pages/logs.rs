@@ -202,8 +202,7 @@ async fn show(request: &PageRequest, failure: Option<(StatusCode, String)>) -> P
         .nodes
         .iter()
         .find(|node_log| Some(node_log.node) == request.services().clustering.node());
-    let link_name =
-        |node_log: Option<&NodeLog>| node_log.map(|node_log| node_log.link_name.clone()).unwrap_or_default();
+    let link_name = |node_log: Option<&NodeLog>| node_log.map_or_default(|node_log| node_log.link_name.clone());
     let selected = link_name(requested);
     let level_form_node = link_name(requested.or(local));
 

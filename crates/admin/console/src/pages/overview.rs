@@ -152,7 +152,7 @@ impl Status {
             warnings,
             nodes: snapshot.map(|snapshot| Nodes {
                 rows: node_rows(&snapshot),
-                outages: outages.map(|list| list.outages).unwrap_or_default(),
+                outages: outages.map_or_default(|list| list.outages),
             }),
         }
     }
@@ -209,7 +209,7 @@ fn self_test_tile(test: &SelfTest) -> Tile {
         label: Label("Self-test"),
         path: "/self-test",
         value: value.to_owned(),
-        detail: test.tested_at.as_ref().map(format::ago).unwrap_or_default(),
+        detail: test.tested_at.as_ref().map_or_default(format::ago),
         severity: Some(severity),
     }
 }
@@ -226,7 +226,7 @@ fn backup_tile(last: &LastBackup) -> Tile {
         label: Label("Last backup"),
         path: "/backups",
         value: value.to_owned(),
-        detail: latest.map(|backup| format::ago(&backup.started_at)).unwrap_or_default(),
+        detail: latest.map_or_default(|backup| format::ago(&backup.started_at)),
         severity: Some(severity),
     }
 }

@@ -293,11 +293,7 @@ fn selected_node(text: &str, nodes: &[Node]) -> (String, Option<u64>) {
 /// Returns an empty list if the user is not allowed to list nodes. Host administrators therefore see node IDs instead
 /// of names.
 pub(super) async fn list_nodes(request: &PageRequest) -> Vec<Node> {
-    request
-        .call(ListNodes {})
-        .await
-        .map(|list| list.nodes)
-        .unwrap_or_default()
+    request.call(ListNodes {}).await.map_or_default(|list| list.nodes)
 }
 
 /// Returns a node's name, falling back to its ID.

@@ -153,9 +153,9 @@ impl PresentedCertificate {
     pub(super) fn from_connection(connected: &TlsClientConnection) -> Self {
         let certificate = connected.certificate.as_ref();
         let details = certificate.and_then(|cert| CertificateDetails::parse(cert).ok());
-        let (issuer, fingerprint) = details.map(|cert| (cert.issuer, cert.fingerprint)).unwrap_or_default();
+        let (issuer, fingerprint) = details.map_or_default(|cert| (cert.issuer, cert.fingerprint));
         Self {
-            hash: certificate.map(|cert| hash(cert)).unwrap_or_default(),
+            hash: certificate.map_or_default(|cert| hash(cert)),
             issuer: super::client::excerpt(&issuer),
             fingerprint,
             is_trusted: connected.certificate_error.is_none(),

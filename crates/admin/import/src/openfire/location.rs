@@ -76,7 +76,7 @@ impl SourceLocation {
         let configuration = find(CONFIG_DIRS, "openfire.xml")
             .map(|path| read_xml(&path))
             .transpose()?;
-        let xml_properties = configuration.as_ref().map(XmlProperties::from_xml).unwrap_or_default();
+        let xml_properties = configuration.as_ref().map_or_default(XmlProperties::from_xml);
 
         let provider = xml_properties.raw("connectionProvider.className");
         // Installations upgraded from Wildfire keep the old file names.

@@ -49,7 +49,7 @@ impl XmlProperties {
             Some((value, Some(iv))) => security
                 .decrypt(value, Some(iv))
                 .ok_or_else(|| security.wrong_key_error(Text::untranslated(name))),
-            other => Ok(other.map(|(value, _)| value.clone()).unwrap_or_default()),
+            other => Ok(other.map_or_default(|(value, _)| value.clone())),
         }
     }
 }

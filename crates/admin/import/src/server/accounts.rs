@@ -494,7 +494,7 @@ fn imported_account_lock(until: Option<Timestamp>) -> Lock {
 
 fn vcard_search_fields(vcard: &str) -> storage::VcardNames {
     let element = tree::parse(vcard.as_bytes(), "");
-    element.map(|element| fields_from_vcard(&element)).unwrap_or_default()
+    element.map_or_default(|element| fields_from_vcard(&element))
 }
 
 fn roster_item(part: &RecordPart) -> Option<RosterItem> {

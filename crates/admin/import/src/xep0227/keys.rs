@@ -125,7 +125,7 @@ pub(super) fn read(user: &Element) -> Result<AccountData, Text> {
 
 fn parse_scram_credentials(part: &Element) -> Result<Keys, Text> {
     let text = |name: &str| {
-        let text = part.find(name, SCRAM_NS).map(Element::own_text).unwrap_or_default();
+        let text = part.find(name, SCRAM_NS).map_or_default(Element::own_text);
         text.trim().to_owned()
     };
     Ok(Keys {

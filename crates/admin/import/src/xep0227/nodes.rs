@@ -305,8 +305,8 @@ fn parse_item(item: &Element) -> Option<PubsubItem> {
     Some(PubsubItem {
         ordinal: 0,
         id: item.get("id")?.to_owned(),
-        publisher: publisher.map(|jid| jid.to_bare().to_string()).unwrap_or_default(),
+        publisher: publisher.map_or_default(|jid| jid.to_bare().to_string()),
         published_at: Timestamp::UNIX_EPOCH,
-        payload: pep::payload(item).map(Element::to_xml).unwrap_or_default().into_bytes(),
+        payload: pep::payload(item).map_or_default(Element::to_xml).into_bytes(),
     })
 }

@@ -222,8 +222,7 @@ impl BulkAction {
     #[must_use]
     pub fn name(self) -> String {
         self.to_possible_value()
-            .map(|value| value.get_name().to_owned())
-            .unwrap_or_default()
+            .map_or_default(|value| value.get_name().to_owned())
     }
 
     /// Returns whether the action changes group membership.

@@ -363,7 +363,7 @@ impl<'a> HeldInbox<'a> {
         });
         Ok(Strangers {
             policy: storage.stranger_policies().for_account(self.id).await?,
-            host_policy: host.map(|host| host.strangers).unwrap_or_default(),
+            host_policy: host.map_or_default(|host| host.strangers),
             senders: senders.collect(),
         })
     }

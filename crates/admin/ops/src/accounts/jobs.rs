@@ -68,11 +68,7 @@ pub(crate) fn jobs(services: &Arc<Services>) -> Vec<Job> {
 
 /// Covers the vCards that Hearth 0.1.0 stored without indexing their full names, including those from its backups.
 async fn backfill_full_names(cx: Arc<Services>) -> Outcome {
-    let extract_names = |xml: &[u8]| {
-        tree::parse(xml, "")
-            .map(|card| fields_from_vcard(&card))
-            .unwrap_or_default()
-    };
+    let extract_names = |xml: &[u8]| tree::parse(xml, "").map_or_default(|card| fields_from_vcard(&card));
     Ok(match cx.storage.vcards().backfill_full_names(extract_names).await? {
         0 => JobSuccess::without_summary(),
         count => JobSuccess::with_summary(text!("updated: {count}")),

@@ -277,10 +277,7 @@ impl FailedLogin {
             last_hour,
             ..
         } = self;
-        let client = self
-            .client_label()
-            .map(|client| format!(", {client}"))
-            .unwrap_or_default();
+        let client = self.client_label().map_or_default(|client| format!(", {client}"));
         format!(
             "{}: {reason}, from {address}{client}; {last_hour} in the last hour",
             format_timestamp(self.at)

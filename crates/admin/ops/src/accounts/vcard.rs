@@ -80,7 +80,7 @@ impl Operation for ShowVcard {
         let stored = xml.as_deref().and_then(|xml| tree::parse(xml, "").ok());
         Ok(Vcard {
             bytes: xml.map_or(0, |xml| xml.len() as u64),
-            ..stored.as_ref().map(Vcard::from_element).unwrap_or_default()
+            ..stored.as_ref().map_or_default(Vcard::from_element)
         })
     }
 }
@@ -155,7 +155,7 @@ impl VcardFields {
                     part.find(inner, ns::VCARD)
                 }
             });
-            part.map(Element::own_text).unwrap_or_default()
+            part.map_or_default(Element::own_text)
         });
         let mut remaining = values.iter_mut().map(std::mem::take);
         let mut take = || remaining.next().unwrap_or_default();
@@ -202,7 +202,7 @@ impl VcardFields {
 impl Vcard {
     fn from_element(vcard: &Element) -> Self {
         let photo = vcard.find("PHOTO", ns::VCARD).map(|photo| {
-            let part = |name: &str| photo.find(name, ns::VCARD).map(Element::own_text).unwrap_or_default();
+            let part = |name: &str| photo.find(name, ns::VCARD).map_or_default(Element::own_text);
             (part("TYPE"), part("BINVAL").len() as u64)
         });
         let is_known = |name: &str| name == "PHOTO" || FIELDS.iter().any(|(field, _)| *field == name);

@@ -268,7 +268,7 @@ impl BackendInfo {
     /// Returns every setting for this backend type with its current value, in the order that the console displays them.
     #[must_use]
     pub fn fields(&self) -> Vec<Property> {
-        let definitions = Kind::from_name(&self.kind).map(Kind::settings).unwrap_or_default();
+        let definitions = Kind::from_name(&self.kind).map_or_default(Kind::settings);
         let field = |definition: &base::settings::Definition| {
             let configured = self.settings.get(definition.name);
             Property::with_value(

@@ -65,7 +65,7 @@ impl Operation for ShowNode {
             node,
             metrics: report.as_ref().ok().map(|report| report.now),
             problem: report.as_ref().err().map(Translatable::text),
-            links: report.map(|report| report.links).unwrap_or_default(),
+            links: report.map_or_default(|report| report.links),
         })
     }
 }

@@ -158,7 +158,7 @@ impl Operation for ExportCompliance {
 impl ComplianceFilter {
     /// Describes the filter for the audit log, omitting the search text because it may be private.
     fn describe(&self) -> String {
-        let time = |time: Option<Timestamp>| time.map(format_timestamp).unwrap_or_default();
+        let time = |time: Option<Timestamp>| time.map_or_default(format_timestamp);
         let parts = [
             ("of", self.participant.clone()),
             ("with", self.with.clone()),

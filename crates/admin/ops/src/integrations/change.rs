@@ -258,11 +258,7 @@ pub(super) async fn set<S: IntegrationSettings>(
 
 /// Checks that all referenced groups exist. A rule with a misspelled group would silently never match.
 async fn check_groups<S: IntegrationSettings>(cx: Call<'_>, settings: &S) -> Result<(), OpsError> {
-    for (host, name) in settings
-        .conditions()
-        .map(integrations::Conditions::groups)
-        .unwrap_or_default()
-    {
+    for (host, name) in settings.conditions().map_or_default(integrations::Conditions::groups) {
         if cx.storage.groups().get(cx.host(&host).await?, &name).await?.is_none() {
             return Err(OpsError::invalid("", text!("{host} has no group {name}.")));
         }

@@ -290,7 +290,7 @@ fn parse_elements(xml: &str) -> Result<Children, OpsError> {
     // The random sentinel element detects input that closes `<message/>` early.
     let end = base::random::hex_id();
     let parsed = Stanza::parse(format!("<message>{xml}<end{end}/></message>").as_bytes()).ok();
-    let mut children = parsed.map(|message| message.children).unwrap_or_default();
+    let mut children = parsed.map_or_default(|message| message.children);
     match children.pop() {
         Some(last) if last.name().ends_with(&end) => Ok(children),
         _ => Err(OpsError::invalid("xml", text!("This is not well-formed XML."))),

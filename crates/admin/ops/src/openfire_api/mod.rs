@@ -132,7 +132,7 @@ impl Services {
                 .list()
                 .await
                 .map_err(|error| Rejection::Failed(error.into()))?;
-            settings.host = hosts.into_iter().next().map(|host| host.domain).unwrap_or_default();
+            settings.host = hosts.into_iter().next().map_or_default(|host| host.domain);
         }
         Ok(settings)
     }

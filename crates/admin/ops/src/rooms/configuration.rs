@@ -80,7 +80,7 @@ impl Operation for ShowRoomSettings {
         let query = Element::new("query", ns::MUC_OWNER);
         let response = cx.rooms.request(&found.jid, IqType::Get, query).await?;
         let form = response.as_ref().and_then(Form::find_in);
-        let fields = form.map(|form| form.fields).unwrap_or_default();
+        let fields = form.map_or_default(|form| form.fields);
         Ok(RoomSettings {
             settings: fields.into_iter().filter_map(RoomSetting::from_field).collect(),
         })

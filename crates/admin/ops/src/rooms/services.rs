@@ -56,7 +56,7 @@ impl Operation for ListRoomServices {
     async fn run(self, cx: Call<'_>) -> Result<RoomServiceList, OpsError> {
         let host = cx.host_details(&self.host).await?;
         let creation = cx.properties.effective_values().await?.remove("muc.creation");
-        let creation = creation.map(|property| property.value.to_string()).unwrap_or_default();
+        let creation = creation.map_or_default(|property| property.value.to_string());
         let describe = |(domain, service): (String, RoomService)| {
             let config = host
                 .room_services

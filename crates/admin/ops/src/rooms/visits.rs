@@ -73,9 +73,7 @@ impl Operation for SearchVisits {
         let rooms = cx.storage.rooms();
         let name = jid.local().unwrap_or_default();
         let filter = VisitFilter {
-            jid: parse_jid_filter(&self.with)?
-                .map(|jid| jid.bare_str().to_owned())
-                .unwrap_or_default(),
+            jid: parse_jid_filter(&self.with)?.map_or_default(|jid| jid.bare_str().to_owned()),
             since: self.since,
             until: self.until,
             before: self.before.map(|id| parse_id(&id, "before")).transpose()?,

@@ -217,11 +217,7 @@ impl SelfTest {
     fn printout(&self) -> Printout {
         let mut lines = Vec::new();
         for host in &self.hosts {
-            let node = host
-                .node
-                .as_ref()
-                .map(|node| format!(" on node {node}"))
-                .unwrap_or_default();
+            let node = host.node.as_ref().map_or_default(|node| format!(" on node {node}"));
             lines.push(format!(
                 "{}, tested at {}{node}",
                 host.host,

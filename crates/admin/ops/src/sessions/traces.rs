@@ -195,7 +195,7 @@ fn describe_traces(traces: &MessageTraces) -> String {
 }
 
 fn describe_message(message: &MessageTrace) -> String {
-    let id = message.id.as_ref().map(|id| format!(", id {id:?}")).unwrap_or_default();
+    let id = message.id.as_ref().map_or_default(|id| format!(", id {id:?}"));
     let mut lines = vec![format!("{} to {}{id}: {}", message.from, message.to, message.text)];
     lines.extend(message.steps.iter().map(describe_step));
     if message.is_ambiguous {

@@ -115,13 +115,13 @@ impl Capabilities {
 
     /// Returns the payload that answers a disco#info query for `node`.
     pub(super) fn info(&self, node: Option<&str>) -> String {
-        let node = node.map(|node| format!(" node='{node}'")).unwrap_or_default();
+        let node = node.map_or_default(|node| format!(" node='{node}'"));
         format!("<query xmlns='{DISCO_INFO}'{node}>{}</query>", self.info)
     }
 }
 
 pub(super) fn iq_result(id: &str, to: Option<&str>, payload: &str) -> String {
-    let to = to.map(|to| format!(" to='{to}'")).unwrap_or_default();
+    let to = to.map_or_default(|to| format!(" to='{to}'"));
     format!("<iq type='result' id='{id}'{to}>{payload}</iq>")
 }
 
@@ -149,7 +149,7 @@ fn disco(id: &str, to: &str) -> String {
 
 /// Requests the messages after `anchor` from a room's archive or the account's own (XEP-0313).
 pub(super) fn catch_up(room: Option<usize>, anchor: Option<&str>) -> String {
-    let after = anchor.map(|id| format!("<after>{id}</after>")).unwrap_or_default();
+    let after = anchor.map_or_default(|id| format!("<after>{id}</after>"));
     archive_query("catchup", room, &after)
 }
 

@@ -443,7 +443,7 @@ impl Workload {
 
     fn query(&mut self, user: User, kind: &str, to: Option<&str>, payload: &str) -> Result<Element> {
         let id = self.next_id();
-        let to = to.map(|to| format!(" to='{to}'")).unwrap_or_default();
+        let to = to.map_or_default(|to| format!(" to='{to}'"));
         self.client(user)
             .send(&format!("<iq type='{kind}' id='{id}'{to}>{payload}</iq>"));
         self.receive_id(user, &id)

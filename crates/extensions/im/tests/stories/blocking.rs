@@ -191,7 +191,7 @@ async fn invalid_jid_on_blocklist_can_be_unblocked() {
     ]);
     assert_eq!(listed(&mut juliet).await, ["tybalt@localhost"]);
     juliet.sends(unblock).await;
-    let response = juliet.next_stanza().map(|stanza| stanza.to_xml()).unwrap_or_default();
+    let response = juliet.next_stanza().map_or_default(|stanza| stanza.to_xml());
     assert!(
         response.contains("<jid-malformed "),
         "unlisted invalid JID should be rejected: {response}"
@@ -499,7 +499,7 @@ async fn other_accounts_blocklists_are_inaccessible() {
                 "<iq type='set' id='m' to='{to}'><block xmlns='urn:xmpp:blocking'><item jid='x@y'/></block></iq>"
             ))
             .await;
-        let response = romeo.next_stanza().map(|stanza| stanza.to_xml()).unwrap_or_default();
+        let response = romeo.next_stanza().map_or_default(|stanza| stanza.to_xml());
         assert!(response.contains("<forbidden "), "{response}");
     }
     romeo.sends("<iq type='set' id='m' to='juliet@localhost/balcony'><block xmlns='urn:xmpp:blocking'><item jid='x@y'/></block></iq>").await;

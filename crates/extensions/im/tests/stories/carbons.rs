@@ -373,7 +373,7 @@ async fn carbons_can_be_toggled_repeatedly() {
     romeo
         .sends("<iq type='set' id='c' to='juliet@localhost'><disable xmlns='urn:xmpp:carbons:2'/></iq>")
         .await;
-    let response = romeo.next_stanza().map(|stanza| stanza.to_xml()).unwrap_or_default();
+    let response = romeo.next_stanza().map_or_default(|stanza| stanza.to_xml());
     assert!(response.contains("<forbidden "), "{response}");
     says(&mut romeo, "juliet@localhost", "hi").await;
     assert_eq!(received(&mut phone), "r");

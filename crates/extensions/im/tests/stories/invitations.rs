@@ -75,7 +75,7 @@ async fn request_without_valid_token_needs_manual_approval() {
              <item jid='romeo@localhost' subscription='none' ask='subscribe'/></query></iq>"
         ));
         stranger.receives_nothing();
-        let request = romeo.next_stanza().map(|stanza| stanza.to_xml()).unwrap_or_default();
+        let request = romeo.next_stanza().map_or_default(|stanza| stanza.to_xml());
         assert!(request.contains("type='subscribe'"), "{name}: {request}");
         romeo.skips();
     }

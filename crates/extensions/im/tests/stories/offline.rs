@@ -45,8 +45,7 @@ pub(crate) fn messages(client: &mut Client) -> Vec<String> {
         .map(|stanza| {
             stanza
                 .find("body", protocol::ns::CLIENT)
-                .map(protocol::Child::text)
-                .unwrap_or_default()
+                .map_or_default(protocol::Child::text)
         })
         .collect()
 }

@@ -364,7 +364,7 @@ async fn clients_and_remote_servers_cannot_forge_roster_pushes() {
                  <item jid='tybalt@localhost' subscription='both'/></query></iq>"
             ))
             .await;
-        let response = romeo.next_stanza().map(|stanza| stanza.to_xml()).unwrap_or_default();
+        let response = romeo.next_stanza().map_or_default(|stanza| stanza.to_xml());
         assert!(response.contains("type='error'"), "{response}");
     }
     harness

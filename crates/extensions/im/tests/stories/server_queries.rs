@@ -87,7 +87,7 @@ async fn information_queries_of_type_set_are_rejected() {
         romeo
             .sends(&format!("<iq type='set' id='q' to='localhost'>{payload}</iq>"))
             .await;
-        let response = romeo.next_stanza().map(|stanza| stanza.to_xml()).unwrap_or_default();
+        let response = romeo.next_stanza().map_or_default(|stanza| stanza.to_xml());
         assert!(response.contains("<bad-request "), "{payload}: {response}");
     }
 }
@@ -98,7 +98,7 @@ async fn last_activity(client: &mut Client, to: &str) -> String {
     client
         .sends(&format!("<iq type='get' id='l' to='{to}'>{LAST}</iq>"))
         .await;
-    client.next_stanza().map(|stanza| stanza.to_xml()).unwrap_or_default()
+    client.next_stanza().map_or_default(|stanza| stanza.to_xml())
 }
 
 #[tokio::test]

@@ -189,7 +189,7 @@ impl Service for Slow {
 async fn next_id(client: &mut Client) -> String {
     loop {
         if let Some(stanza) = client.next_stanza() {
-            return stanza.id.map(|id| id.to_string()).unwrap_or_default();
+            return stanza.id.map_or_default(|id| id.to_string());
         }
         tokio::task::yield_now().await;
     }

@@ -54,8 +54,7 @@ async fn iq_responses_do_not_reveal_whether_account_exists() {
                 responses.push(
                     tybalt
                         .next_stanza()
-                        .map(|stanza| stanza.to_xml().replace(account, "X"))
-                        .unwrap_or_default(),
+                        .map_or_default(|stanza| stanza.to_xml().replace(account, "X")),
                 );
                 tybalt.receives_nothing();
             }

@@ -125,7 +125,7 @@ impl Config {
                 tracing::warn!(target: "muc", setting = setting.var, ?error, "invalid stored room setting");
             }
         }
-        config.hats = form.map(|form| Hats::from_items(&form.items)).unwrap_or_default();
+        config.hats = form.map_or_default(|form| Hats::from_items(&form.items));
         config
     }
 }

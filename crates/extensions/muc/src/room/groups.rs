@@ -33,7 +33,7 @@ impl Room {
             return None;
         }
         let host = self.shared.room_host(&self.cx, &self.state.jid)?;
-        Some(groups.administrators.get(&host).map(Vec::as_slice).unwrap_or_default())
+        Some(groups.administrators.get(&host).map_or_default(Vec::as_slice))
     }
 
     /// Reloads the inherited affiliations if they are stale. A failed query is retried on the next tick.

@@ -60,7 +60,7 @@ impl Room {
             );
         }
         OlderMessages {
-            messages: result.map(|(messages, _)| messages.into()).unwrap_or_default(),
+            messages: result.map_or_default(|(messages, _)| messages.into()),
             is_truncated,
         }
     }

@@ -96,7 +96,7 @@ pub(super) async fn sync_to_legacy(ctx: &RequestContext<'_>, outcome: &mut Outco
     let native = load_native(ctx).await?;
     let current_jids = native.iter().flat_map(|(_, rooms)| rooms);
     let current_jids: HashSet<&Jid> = current_jids.map(|(_, room)| &room.jid).collect();
-    let previous_rooms = before.as_ref().map(bookmarks::from_storage).unwrap_or_default();
+    let previous_rooms = before.as_ref().map_or_default(bookmarks::from_storage);
     let deleted: Vec<&Jid> = previous_rooms
         .iter()
         .map(|room| &room.jid)
@@ -152,7 +152,7 @@ fn publish_event(legacy_list: Element) -> Event {
 /// Updates the XEP-0402 items to match a legacy bookmark list. Unchanged bookmarks trigger no notification, and
 /// extensions unknown to legacy clients are preserved.
 pub(super) async fn sync_to_pep(ctx: &RequestContext<'_>, legacy_list: &Element) -> Result<Outcome, StanzaError> {
-    let before = load_native(ctx).await?.map(|(_, rooms)| rooms).unwrap_or_default();
+    let before = load_native(ctx).await?.map_or_default(|(_, rooms)| rooms);
     let by_jid: HashMap<&Jid, &StoredBookmark> = before.iter().map(|item| (&item.1.jid, item)).collect();
     // Legacy clients often list a room twice. The last entry wins.
     let mut new_rooms = bookmarks::from_storage(legacy_list);

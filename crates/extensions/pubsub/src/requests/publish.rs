@@ -121,7 +121,7 @@ async fn begin(
 
 /// Checks an item's size and generates an ID if it has none.
 fn check_item(ctx: &RequestContext<'_>, item: NewItem) -> Result<Item, StanzaError> {
-    let xml = item.payload.as_ref().map(Element::to_xml).unwrap_or_default();
+    let xml = item.payload.as_ref().map_or_default(Element::to_xml);
     if xml.len() > ctx.settings.item_bytes {
         let text = format!("an item must be at most {} bytes", ctx.settings.item_bytes);
         let mut error = StanzaError::from(Problem::PayloadTooBig);

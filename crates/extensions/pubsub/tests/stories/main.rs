@@ -105,8 +105,7 @@ pub(crate) async fn send_iq(client: &mut Client, request: &str) -> String {
             return stanza
                 .children
                 .first()
-                .map(|child| child.to_element().to_xml())
-                .unwrap_or_default();
+                .map_or_default(|child| child.to_element().to_xml());
         };
         let names: Vec<String> = error
             .to_element()

@@ -221,10 +221,7 @@ impl HibernationTask {
     }
 
     fn take_backlog(&mut self) -> VecDeque<Delivery> {
-        self.backlog
-            .take()
-            .map(|backlog| backlog.into_stanzas())
-            .unwrap_or_default()
+        self.backlog.take().map_or_default(|backlog| backlog.into_stanzas())
     }
 
     /// Runs the session as unresumable until it ends or leaves this node. `unacked` holds the stanzas that the stream

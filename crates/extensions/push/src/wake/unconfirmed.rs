@@ -173,7 +173,7 @@ impl UnackedStanzas {
     /// Applies `change` to the state if it exists, then frees the state if it is idle.
     fn update<T: Default>(&self, change: impl FnOnce(&mut State) -> T) -> T {
         let mut state = self.0.lock();
-        let result = state.as_deref_mut().map(change).unwrap_or_default();
+        let result = state.as_deref_mut().map_or_default(change);
         state.take_if(|state| state.entries.is_empty() && !state.is_overdue && !state.has_timer);
         result
     }

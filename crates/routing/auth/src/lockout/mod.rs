@@ -359,7 +359,7 @@ impl Lockout {
     /// Returns every source that is blocked, flooding, or delayed for at least one account.
     pub(crate) fn limited_sources(&self, now: Timestamp, settings: &Settings) -> Vec<LimitedSource> {
         let mut all: BTreeMap<LoginSource, (SourceFailures, Timestamp)> = BTreeMap::new();
-        let shared = self.shared.get().map(|shared| shared.all()).unwrap_or_default();
+        let shared = self.shared.get().map_or_default(|shared| shared.all());
         let local = self.state.lock().sources.to_vec(now);
         for (source, failures, until) in shared.into_iter().chain(local) {
             let highest = all.entry(source).or_insert_with(|| (SourceFailures::default(), until));
@@ -427,7 +427,7 @@ impl Lockout {
 
     fn shared_failures(&self, source: LoginSource) -> SourceFailures {
         let shared = self.shared.get();
-        shared.map(|shared| shared.failures(source)).unwrap_or_default()
+        shared.map_or_default(|shared| shared.failures(source))
     }
 
     fn record_shared(&self, login: LoginEvent) {

@@ -227,7 +227,7 @@ impl Sql {
 }
 
 fn column(row: &ForeignRow, position: usize) -> String {
-    row.get(position).map(|(_, value)| value.clone()).unwrap_or_default()
+    row.get(position).map_or_default(|(_, value)| value.clone())
 }
 
 /// Looks up an optional column by name, skipping the password in the first column.

@@ -24,10 +24,7 @@ impl Negotiation {
         request: &Element,
         client_id: Option<&str>,
     ) -> Result<(Element, Option<BoundStream>), ConnectionError> {
-        let tag = request
-            .find("tag", ns::BIND2)
-            .map(Element::own_text)
-            .unwrap_or_default();
+        let tag = request.find("tag", ns::BIND2).map_or_default(Element::own_text);
         let session = match self
             .bind_resource(Some(&derive_resource(&tag, client_id)), true)
             .await?

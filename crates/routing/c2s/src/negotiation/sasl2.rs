@@ -286,10 +286,7 @@ impl Negotiation {
                 .write_element(&Element::new("task-data", ns::SASL2).child(salt));
 
             let data = self.next_element("task-data").await?;
-            let hash = data
-                .find("hash", SCRAM_UPGRADE)
-                .map(Element::own_text)
-                .unwrap_or_default();
+            let hash = data.find("hash", SCRAM_UPGRADE).map_or_default(Element::own_text);
             let salted = match payload::decode(&hash) {
                 Ok(salted) => salted.unwrap_or_default(),
                 Err(failure) => return Ok(Err(failure)),

@@ -166,7 +166,7 @@ impl Drop for UnreadGuard {
 
 #[cfg(test)]
 mod tests {
-    use std::{convert::Infallible, iter, net::Ipv4Addr};
+    use std::{iter, net::Ipv4Addr};
 
     use futures_util::{FutureExt, stream};
 
@@ -178,7 +178,7 @@ mod tests {
     #[tokio::test]
     async fn slow_bodies_from_one_ip_do_not_delay_others() {
         let memory = BodyBudget::default();
-        let endless = || Body::from_stream(stream::pending::<Result<Bytes, Infallible>>());
+        let endless = || Body::from_stream(stream::pending::<Result<Bytes, !>>());
         let mut reading: Vec<_> = (0..MAX_LARGE_REQUESTS)
             .map(|_| Box::pin(memory.read(endless(), CLIENT_IP)))
             .collect();

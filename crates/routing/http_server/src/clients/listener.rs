@@ -1,7 +1,6 @@
 //! The HTTP listener for XMPP clients. It shares its connection limits with the other client listeners.
 
 use std::{
-    convert::Infallible,
     net::SocketAddr,
     sync::{Arc, Mutex, PoisonError},
     time::Duration,
@@ -204,7 +203,7 @@ impl Server {
                     Some(response) => response.await?,
                     None => unknown_client(),
                 };
-                Ok::<_, Infallible>(security_headers::apply_defaults(response))
+                Ok::<_, !>(security_headers::apply_defaults(response))
             }
         });
 

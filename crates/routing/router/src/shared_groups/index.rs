@@ -210,7 +210,7 @@ impl SharedGroupIndex {
     }
 
     fn display_name(&self, account: &str) -> String {
-        self.names.get(account).map(ToString::to_string).unwrap_or_default()
+        self.names.get(account).map_or_default(ToString::to_string)
     }
 
     /// Computes [`SharedRoster::fingerprint`] without building the contact list.

@@ -140,7 +140,7 @@ impl Resolver {
             (Err(_), Err(_)) => Vec::new(),
             (Err(_), Ok(resolver)) => {
                 let found: Result<_, NetError> = resolver.lookup_ip(target.host.as_str()).await;
-                found.map(|found| found.iter().collect()).unwrap_or_default()
+                found.map_or_default(|found| found.iter().collect())
             }
         };
         ips.sort_by_key(IpAddr::is_ipv4);

@@ -137,7 +137,7 @@ async fn write_batches(failures: FailureCache, mut receiver: mpsc::Receiver<Logi
 
 async fn write(failures: &FailureCache, source: &LoginSource, logins: &[LoginEvent]) {
     let change = |cached: Option<&CachedValue<SourceFailures>>| {
-        let mut failures = cached.map(|cached| cached.value.clone()).unwrap_or_default();
+        let mut failures = cached.map_or_default(|cached| cached.value.clone());
         logins.iter().for_each(|login| failures.apply(login));
         // The window starts at the first failure; later failures do not extend it.
         let expires_at = cached

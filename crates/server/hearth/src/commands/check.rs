@@ -123,7 +123,7 @@ async fn server_status(client: Option<&mut Client>) -> Option<ServerStatus> {
 async fn test_auth_backends(client: &mut Client) -> Vec<Finding> {
     let list = client.call(&ListBackends::default()).await;
     let mut findings = Vec::new();
-    for backend in list.map(|list| list.backends).unwrap_or_default() {
+    for backend in list.map_or_default(|list| list.backends) {
         if !backend.is_local() {
             findings.push(test_auth_backend(client, backend).await);
         }

@@ -141,8 +141,7 @@ impl MetricSources {
         let mut links = self
             .cluster_handler
             .membership()
-            .map(|membership| membership.stats().links)
-            .unwrap_or_default();
+            .map_or_default(|membership| membership.stats().links);
         // A restarted peer can briefly have two links. Sort by node ID so that the newer link's values win.
         links.sort_by_key(|link| link.node);
         for link in links {

@@ -1,6 +1,5 @@
 //! Change notifications within this process and, on PostgreSQL, between processes.
 
-use std::convert::Infallible;
 use std::time::Duration;
 
 use sqlx::postgres::{PgConnectOptions, PgListener, PgPoolOptions};
@@ -37,9 +36,9 @@ impl Db {
 
     /// Monitors the database's standbys, and forwards other processes' notifications to [`Db::notified`]. Never
     /// returns.
-    pub(crate) async fn run_background_tasks(&self) -> Infallible {
+    pub(crate) async fn run_background_tasks(&self) -> ! {
         let Some(primary) = self.primary() else {
-            return std::future::pending().await;
+            std::future::pending::<!>().await
         };
         tokio::select! {
             never = primary.monitor_standbys(self) => never,
@@ -47,7 +46,7 @@ impl Db {
         }
     }
 
-    async fn listen(&self, primary: &Primary) -> Infallible {
+    async fn listen(&self, primary: &Primary) -> ! {
         while self.pool_sizes.notifications > 0 && !self.pool.is_closed() {
             let generation = primary.generation();
             if let Some(options) = primary.listen_options() {
@@ -63,7 +62,7 @@ impl Db {
         std::future::pending().await
     }
 
-    async fn listen_once(&self, options: PgConnectOptions) -> Result<Infallible, sqlx::Error> {
+    async fn listen_once(&self, options: PgConnectOptions) -> Result<!, sqlx::Error> {
         // `PgListener` requires a connection from an sqlx pool.
         let pool = PgPoolOptions::new().max_connections(1).connect_lazy_with(options);
         let mut listener = PgListener::connect_with(&pool).await?;

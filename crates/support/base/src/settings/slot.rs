@@ -93,7 +93,7 @@ impl Slot for PathBuf {
 /// An empty string represents `None`.
 impl Slot for Option<PathBuf> {
     fn get(&self) -> Value {
-        Value::Text(self.as_ref().map(|path| path.display().to_string()).unwrap_or_default())
+        Value::Text(self.as_ref().map_or_default(|path| path.display().to_string()))
     }
 
     fn set(&mut self, value: &Value) -> Option<()> {

@@ -285,7 +285,7 @@ impl Converter<'_> {
             row.and_then(|row| self.parse_xml(row.text("vcard"), ns::VCARD, Category::Vcards, &|| row.location(name)));
         let is_stored = stored.is_some();
         let mut vcard = Element {
-            nodes: stored.map(|vcard| vcard.nodes).unwrap_or_default(),
+            nodes: stored.map_or_default(|vcard| vcard.nodes),
             ..Element::new("vCard", ns::VCARD)
         };
         let element = |name: &str| Element::new(name, ns::VCARD);

@@ -130,7 +130,7 @@ impl Converter<'_> {
         let (hosts, base_dn) = get("host").zip(get("baseDN")).ok_or_else(incomplete_settings_error)?;
         let is_tls = get("sslEnabled").map_or(get("port") == Some("636"), |value| value.eq_ignore_ascii_case("true"));
         let scheme = if is_tls { "ldaps" } else { "ldap" };
-        let port = get("port").map(|value| format!(":{value}")).unwrap_or_default();
+        let port = get("port").map_or_default(|value| format!(":{value}"));
         let urls: Vec<_> = hosts
             .split([',', ' '])
             .filter(|value| !value.is_empty())

@@ -309,7 +309,7 @@ impl Converter<'_> {
                     node: node.to_owned(),
                     id,
                     publisher: publisher.as_ref().unwrap_or(owner).bare_str().to_owned(),
-                    payload: payload.as_ref().map(Element::to_xml).unwrap_or_default(),
+                    payload: payload.as_ref().map_or_default(Element::to_xml),
                 }),
         );
 

@@ -202,7 +202,7 @@ impl AccountReader {
             return Err(format!("includes {name}, which exceeds the limit on included files"));
         }
         let source = File::open(&path).map_err(|error| format!("includes {name}, which cannot be read: {error}"))?;
-        let directory = path.parent().map(Path::to_path_buf).unwrap_or_default();
+        let directory = path.parent().map_or_default(Path::to_path_buf);
         let file = OpenFile::new(name, directory, Box::new(BufReader::new(source)), parent.host.clone());
         self.open_files.push(file);
         self.visited.insert(path);

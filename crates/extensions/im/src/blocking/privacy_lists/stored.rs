@@ -29,7 +29,7 @@ impl StoredLists {
         let xml = private.get(account.id, "query", ns::PRIVACY_LISTS).await;
         let xml = xml.map_err(|error| cx.unavailable("reading privacy lists", &error))?;
         let query = xml.and_then(|xml| tree::parse(&xml, "").ok());
-        Ok(query.as_ref().map(Self::parse).unwrap_or_default())
+        Ok(query.as_ref().map_or_default(Self::parse))
     }
 
     fn parse(query: &Element) -> Self {

@@ -179,8 +179,7 @@ impl Device {
         let mut ids = self
             .fetch_optional(DEVICE_LIST)
             .await
-            .map(|list| device_ids(&list))
-            .unwrap_or_default();
+            .map_or_default(|list| device_ids(&list));
         if !ids.contains(&own_id) {
             ids.push(own_id.clone());
         }

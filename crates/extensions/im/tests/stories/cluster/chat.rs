@@ -117,7 +117,7 @@ async fn stranger_iq_reaches_client_only_after_it_has_messaged_them() {
         tybalt.sends(request).await;
         cluster.settle().await;
         assert_eq!(juliet.next_stanza().is_some(), has_written);
-        let response = tybalt.next_stanza().map(|stanza| stanza.to_xml()).unwrap_or_default();
+        let response = tybalt.next_stanza().map_or_default(|stanza| stanza.to_xml());
         assert_eq!(response.contains("<service-unavailable "), !has_written, "{response}");
     }
 }

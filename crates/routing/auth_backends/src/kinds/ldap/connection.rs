@@ -128,8 +128,7 @@ impl Connection {
             relay_result
                 .and(driver_result.map_err(io::Error::from))
                 .err()
-                .map(|error| error.to_string())
-                .unwrap_or_default()
+                .map_or_default(|error| error.to_string())
         });
         Ok(Self {
             ldap,

@@ -1,7 +1,6 @@
 //! Monitors the database servers (endpoints) that are listed in the database URL but not currently in use. This detects
 //! when a standby has been promoted, and checks that a failover would succeed.
 
-use std::convert::Infallible;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -33,7 +32,7 @@ pub enum FailoverRisk {
 
 impl Primary {
     /// Runs [`Primary::probe_standbys`] periodically and logs endpoints that become unusable. Never returns.
-    pub(in crate::db) async fn monitor_standbys(&self, db: &Db) -> Infallible {
+    pub(in crate::db) async fn monitor_standbys(&self, db: &Db) -> ! {
         loop {
             let risks = self.probe_standbys(db).await;
             let previous_risks = std::mem::replace(&mut *self.risks.lock(), risks.clone());
