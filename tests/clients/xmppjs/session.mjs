@@ -8,7 +8,7 @@ import { Failure } from "../step.mjs";
 
 // Resolve the package from the test tools directory.
 const require = createRequire(`${process.env.XMPP_CLIENT_PACKAGES}/`);
-// The client expects a global WebSocket, which Node.js 20 lacks.
+// Replaces the built-in WebSocket, which cannot drop a connection without a closing handshake.
 globalThis.WebSocket = require("ws");
 const { client, xml } = await import(pathToFileURL(require.resolve("@xmpp/client")));
 

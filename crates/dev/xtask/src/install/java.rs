@@ -94,7 +94,7 @@ const SMACK_4_2: &[&str] = &[
     "xpp3:xpp3:1.1.4c",
 ];
 /// The Maven goal that downloads artifacts into a directory.
-const MAVEN_COPY: &str = "org.apache.maven.plugins:maven-dependency-plugin:3.6.1:copy";
+const MAVEN_COPY: &str = "org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy";
 
 /// Downloads each class path into the `lib` subdirectory of its directory under `tools`.
 pub(super) fn install(tools: &Path) -> Result<()> {

@@ -51,14 +51,8 @@ pub(crate) fn hint(prerequisite: Prerequisite) -> &'static str {
         Prerequisite::Utilities => {
             "Debian/Ubuntu: apt install curl openssl; Fedora: dnf install curl openssl; macOS: brew install openssl"
         }
-        Prerequisite::Python => {
-            "needs Python 3.11 or later. Debian/Ubuntu: apt install python3-venv; Fedora: dnf install python3; \
-             macOS: brew install python"
-        }
-        Prerequisite::JavaScript => {
-            "needs Node.js 20.10 or later with npm. Debian 13/Ubuntu 25.04 and later: apt install npm; \
-             Fedora: dnf install nodejs-npm; macOS: brew install node"
-        }
+        Prerequisite::Python => "put Python 3.15 or later on PATH, or micromamba, which can download it",
+        Prerequisite::JavaScript => "put Node.js 26 or later with npm on PATH, or micromamba, which can download it",
         Prerequisite::Sendxmpp => "Debian/Ubuntu: apt install sendxmpp; Fedora: dnf install sendxmpp",
         Prerequisite::WebClient => {
             "Debian/Ubuntu: apt install npm; Fedora: dnf install nodejs-npm; macOS: brew install node"

@@ -1,25 +1,31 @@
 //! Python virtual environments under `target/tools`. All packages are prebuilt wheels.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result};
 
-use super::install_once;
 use super::path::{Wrapper, entries, find};
 use super::unpack::UnpackedPackages;
+use super::{conda, install_once};
 use crate::command;
 
 const ENVIRONMENT: &str = "tools/python";
+/// Oldest Python version supported for the test clients, as `major.minor`.
+const MIN_VERSION: &str = "3.15";
 /// Packages for the default test tier (`cargo xtask test`).
-const DEFAULT_TIER_PACKAGES: &[&str] = &["openfire-restapi==1.0.0", "slixmpp==1.17.0", "standardwebhooks==1.4.2"];
+const DEFAULT_TIER_PACKAGES: &[&str] = &["openfire-restapi==1.0.0", "slixmpp==1.18.0", "standardwebhooks==1.4.2"];
 /// Additional packages for the full test tier (`cargo xtask test --full`).
-const FULL_TIER_PACKAGES: &[&str] = &["aioice==0.15.1", "aiortc==1.17.2", "slidge==0.4.2"];
+const FULL_TIER_PACKAGES: &[&str] = &["aioice==0.16.0", "aiortc==1.18.2", "slidge==0.5.3"];
 
 /// Installs the default tier's client libraries, and provides `python3` if the system lacks it.
 pub(super) fn install(target: &Path) -> Result<()> {
     let environment = target.join(ENVIRONMENT);
-    install_environment(target, &environment, DEFAULT_TIER_PACKAGES)?;
+    install_once(&environment, DEFAULT_TIER_PACKAGES, || {
+        let python = recent_interpreter(target)?;
+        command::output(Command::new(python).args(["-m", "venv"]).arg(&environment))?;
+        pip_install(&environment, DEFAULT_TIER_PACKAGES)
+    })?;
     let python = find(target, "python3").unwrap_or_else(|| environment.join("bin/python"));
     Wrapper::new(python).expose(target, "python3")
 }
@@ -33,7 +39,22 @@ pub(super) fn install_full_tier(target: &Path) -> Result<()> {
     })
 }
 
-/// Creates a virtual environment with these packages, unless it already exists.
+/// Returns the system Python if it is at least [`MIN_VERSION`] and can create virtual environments. Otherwise, installs
+/// that version from conda-forge.
+fn recent_interpreter(target: &Path) -> Result<PathBuf> {
+    let minimum = MIN_VERSION.replace('.', ", ");
+    let check = format!("import sys; sys.exit(sys.version_info < ({minimum}))");
+    if has_venv() && command::output(Command::new("python3").args(["-c", &check])).is_ok() {
+        return Ok("python3".into());
+    }
+    let bin = conda(target, &[("python", &format!("python={MIN_VERSION}"))]);
+    let bin =
+        bin.with_context(|| format!("Python {MIN_VERSION} or later is not on PATH and could not be installed"))?;
+    Ok(bin.join("python3"))
+}
+
+/// Creates a virtual environment with these packages, unless it already exists. Uses any Python version, so it suits
+/// wheels that only carry executables.
 pub(super) fn install_environment(target: &Path, environment: &Path, packages: &[&str]) -> Result<()> {
     install_once(environment, packages, || {
         if has_venv() {
