@@ -21,7 +21,7 @@ pub(crate) use kind::Name;
 pub use kind::{IqType, Kind, MessageType, PresenceType};
 
 /// A stanza's children. Up to four are stored inline.
-pub type Children = SmallVec<[Child; 4]>;
+pub type Children = SmallVec<Child, 4>;
 
 /// Typical size of a stanza excluding its children, and the minimum that [`Stanza::size`] reports.
 const HEADER_BYTES: usize = 256;

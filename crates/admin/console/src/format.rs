@@ -20,7 +20,7 @@ pub(crate) fn zone_name() -> String {
 }
 
 fn local(time: &Timestamp, pattern: &str) -> String {
-    time.to_zoned(zone()).strftime(pattern).to_string()
+    time.to_zoned_datetime(zone()).strftime(pattern).to_string()
 }
 
 /// Appends "UTC" if the browser's time zone is unknown.
@@ -84,7 +84,7 @@ fn relative_time(time: Timestamp, now: Timestamp) -> String {
 pub(crate) fn day_start(text: &str, days_later: i64) -> Option<Timestamp> {
     let day: Date = text.parse().ok()?;
     let day = day.checked_add(Span::new().days(days_later)).ok()?;
-    let start = day.to_zoned(zone()).ok()?;
+    let start = day.to_zoned_datetime(zone()).ok()?;
     Some(start.timestamp())
 }
 

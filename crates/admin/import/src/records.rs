@@ -483,7 +483,7 @@ impl Record {
 /// Panics if serialization fails, which cannot happen for these types.
 #[must_use]
 pub fn encode(value: &impl Serialize) -> String {
-    STANDARD.encode(postcard::to_allocvec(&(env!("CARGO_PKG_VERSION"), value)).expect("serialization is infallible"))
+    STANDARD.encode(postcard::to_vec(&(env!("CARGO_PKG_VERSION"), value)).expect("serialization is infallible"))
 }
 
 /// Decodes the output of [`encode`]. Returns `None` if a different version produced it.

@@ -48,7 +48,7 @@ pub(super) fn is_unexpired(expires_at_micros: Option<i64>) -> bool {
 }
 
 pub(super) fn encode(value: &impl Serialize) -> Bytes {
-    postcard::to_allocvec(value)
+    postcard::to_vec(value)
         .expect("serializing plain data cannot fail")
         .into()
 }

@@ -104,7 +104,7 @@ impl Driver {
         let (Some(incarnation), Some(node)) = (&self.incarnation, node) else {
             return;
         };
-        let body = postcard::to_allocvec(message)
+        let body = postcard::to_vec(message)
             .expect("serializing plain data cannot fail")
             .into();
         // The lease state machine retransmits lost messages.
@@ -117,7 +117,7 @@ impl Driver {
     /// would reject links from a new node, and the new node would then be removed for not reaching every member.
     pub(super) fn send_keys(&self, to: impl IntoIterator<Item = NodeId>) {
         let Some(incarnation) = &self.incarnation else { return };
-        let keys = postcard::to_allocvec(&self.server_keys.all()).expect("serializing plain data cannot fail");
+        let keys = postcard::to_vec(&self.server_keys.all()).expect("serializing plain data cannot fail");
         let keys = Bytes::from(keys);
         for node in to {
             // A disconnected peer receives the keys when its link comes up.

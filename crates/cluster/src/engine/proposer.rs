@@ -127,7 +127,7 @@ impl Proposer {
     /// apply the batch twice, which commands are designed to tolerate.
     async fn commit(&self, batch: Batch) -> Option<Vec<Outcome>> {
         let deadline = Instant::now() + PROPOSAL_TIMEOUT;
-        let body: Bytes = postcard::to_allocvec(&batch)
+        let body: Bytes = postcard::to_vec(&batch)
             .expect("serializing plain data cannot fail")
             .into();
         while Instant::now() < deadline {
@@ -161,7 +161,7 @@ impl Proposer {
 pub(super) async fn propose_forwarded(consensus: &Consensus, body: &[u8]) -> Option<Bytes> {
     let batch: Batch = postcard::from_bytes(body).ok()?;
     match consensus.propose(batch).await {
-        Ok(written) => postcard::to_allocvec(&written).ok().map(Bytes::from),
+        Ok(written) => postcard::to_vec(&written).ok().map(Bytes::from),
         Err(RaftProposeError::NotLeader | RaftProposeError::Stopped) => None,
     }
 }

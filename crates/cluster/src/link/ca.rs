@@ -93,7 +93,7 @@ impl ClusterCa {
             certificate: self.certificate.to_vec(),
             key: self.issuer.key().serialize_der(),
         };
-        let plain = postcard::to_allocvec(&stored).map_err(|_| IdentityError::InvalidCa)?;
+        let plain = postcard::to_vec(&stored).map_err(|_| IdentityError::InvalidCa)?;
         match secret {
             Some(secret) => seal(secret, plain),
             None => Ok([&[PLAINTEXT_TAG], plain.as_slice()].concat()),

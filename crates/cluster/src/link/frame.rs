@@ -71,7 +71,7 @@ pub(crate) fn put_frame(out: &mut BytesMut, version: u16, header: &Header, body:
     let start = out.len();
     out.put_u32(0);
     out.put_u16(version);
-    let head = postcard::to_allocvec(header).expect("serializing a header cannot fail");
+    let head = postcard::to_vec(header).expect("serializing a header cannot fail");
     out.put_slice(&head);
     out.put_slice(body);
     let length = u32::try_from(out.len() - start - LENGTH_BYTES).expect("bodies are bounded");

@@ -45,7 +45,7 @@ pub(super) enum Reply {
 }
 
 pub(super) fn encode(message: &impl Serialize) -> Bytes {
-    postcard::to_allocvec(message)
+    postcard::to_vec(message)
         .expect("serializing plain data cannot fail")
         .into()
 }

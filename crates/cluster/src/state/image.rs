@@ -139,7 +139,7 @@ impl SnapshotReader {
 }
 
 fn encode(chunk: &Chunk) -> Vec<u8> {
-    postcard::to_allocvec(chunk).expect("serializing plain data cannot fail")
+    postcard::to_vec(chunk).expect("serializing plain data cannot fail")
 }
 
 #[cfg(test)]

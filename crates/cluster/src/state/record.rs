@@ -34,7 +34,7 @@ pub struct EntryRef<'a> {
 
 impl Record {
     pub(super) fn new(entry: &EntryRef<'_>) -> Self {
-        let bytes = postcard::to_allocvec(entry).expect("serializing plain data cannot fail");
+        let bytes = postcard::to_vec(entry).expect("serializing plain data cannot fail");
         Self(bytes.into())
     }
 

@@ -10,7 +10,7 @@ use tokio::time::{sleep, timeout};
 use tokio_rustls::{
     TlsConnector,
     client::TlsStream,
-    rustls::{ClientConfig, RootCertStore},
+    rustls::{ClientConfig, RootCertStore, crypto::aws_lc_rs},
 };
 use transport::Socket;
 
@@ -156,7 +156,8 @@ impl DirectTls {
 
         let mut roots = RootCertStore::empty();
         roots.add(issued.cert.der().clone())?;
-        let config = ClientConfig::builder()
+        let config = ClientConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))
+            .with_safe_default_protocol_versions()?
             .with_root_certificates(roots)
             .with_no_client_auth();
         Ok(Self {

@@ -62,7 +62,9 @@ fn reject_forged_push(flow: &RoutingState<'_>) -> FilterResult {
 /// Strips elements that a local client may never send.
 fn strip_sent(flow: &mut RoutingState<'_>) {
     if let Some(sender) = flow.sender_session {
-        flow.stanza.children.retain(|child| may_client_send(child, &sender.jid));
+        flow.stanza
+            .children
+            .retain_mut(|child| may_client_send(child, &sender.jid));
     }
 }
 

@@ -161,7 +161,7 @@ pub(crate) fn configuration_message(room: &RoomState, codes: &[u16]) -> Notifica
 
 /// Removes payloads that only the room may add or that would reveal the sender's identity.
 pub(crate) fn strip_reserved(children: &mut Children) {
-    children.retain(|child: &mut Child| !is_reserved(child));
+    children.retain(|child| !is_reserved(child));
 }
 
 /// Namespaces reserved for rooms and servers. Matched by prefix to cover all versions.

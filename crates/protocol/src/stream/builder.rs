@@ -30,8 +30,8 @@ pub(super) struct Builder {
     limits: Limits,
     scope: Scope,
     /// Qualified names of all open elements, concatenated.
-    names: SmallVec<[u8; 128]>,
-    open_elements: SmallVec<[OpenElement; 8]>,
+    names: SmallVec<u8, 128>,
+    open_elements: SmallVec<OpenElement, 8>,
     /// Number of elements and text nodes so far.
     node_count: usize,
     /// Total length of the namespaces in the output.
@@ -200,7 +200,7 @@ impl Builder {
             mark,
             written_tag,
         });
-        self.names.extend_from_slice(tag.name.bytes());
+        self.names.extend_from_slice_copy(tag.name.bytes());
         if tag.is_empty {
             self.pop_element();
         }

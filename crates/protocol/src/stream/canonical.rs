@@ -30,7 +30,7 @@ const MAX_SHARED_BYTES: usize = 1024;
 pub(super) struct CanonicalWriter {
     head: HeaderBuilder,
     out: Vec<u8>,
-    children: SmallVec<[Span; 6]>,
+    children: SmallVec<Span, 6>,
 }
 
 /// Position of a child in the buffer.
@@ -270,7 +270,7 @@ fn child(bytes: Bytes, span: &Span) -> Child {
 /// Assigns the prefixes `a`, `b`, … to the attribute namespaces on one element.
 #[derive(Default)]
 struct Prefixes {
-    namespaces: SmallVec<[Ns; 4]>,
+    namespaces: SmallVec<Ns, 4>,
 }
 
 impl Prefixes {

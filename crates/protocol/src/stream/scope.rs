@@ -42,8 +42,8 @@ struct Binding {
 #[derive(Default)]
 pub(super) struct Scope {
     /// Backing storage for prefixes and URIs.
-    text: SmallVec<[u8; 256]>,
-    bindings: SmallVec<[Binding; 6]>,
+    text: SmallVec<u8, 256>,
+    bindings: SmallVec<Binding, 6>,
 }
 
 /// Saved state of a [`Scope`], restored when an element ends.
@@ -190,7 +190,7 @@ impl Scope {
 
     fn store(&mut self, text: &[u8]) -> u32 {
         let start = to_u32(self.text.len());
-        self.text.extend_from_slice(text);
+        self.text.extend_from_slice_copy(text);
         start
     }
 

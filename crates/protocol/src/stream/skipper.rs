@@ -22,7 +22,7 @@ pub(super) struct Skipper {
     bytes_left: usize,
     search: SearchState,
     /// The current token's leading bytes until its kind is known, and its trailing bytes after that.
-    token_bytes: SmallVec<[u8; 16]>,
+    token_bytes: SmallVec<u8, 16>,
 }
 
 impl Skipper {
@@ -93,7 +93,7 @@ impl Skipper {
 
     fn keep_tail(&mut self, bytes: &[u8]) {
         let tail = &bytes[bytes.len().saturating_sub(TAIL_BYTES)..];
-        self.token_bytes.extend_from_slice(tail);
+        self.token_bytes.extend_from_slice_copy(tail);
         while self.token_bytes.len() > TAIL_BYTES {
             self.token_bytes.remove(0);
         }

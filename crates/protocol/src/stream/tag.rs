@@ -18,7 +18,7 @@ pub(super) struct Tag<'a> {
     pub(super) is_empty: bool,
 }
 
-pub(super) type Attributes<'a> = SmallVec<[Attribute<'a>; 8]>;
+pub(super) type Attributes<'a> = SmallVec<Attribute<'a>, 8>;
 
 /// An attribute borrowed from the input, with its value not yet decoded.
 #[derive(Clone, Copy)]

@@ -16,6 +16,7 @@ use parking_lot::Mutex;
 use protocol::{Jid, jid::escaping};
 use rustls::{
     ClientConfig, RootCertStore,
+    crypto::aws_lc_rs,
     pki_types::{CertificateDer, pem::PemObject},
 };
 use tokio::time::{Instant, timeout};
@@ -404,13 +405,15 @@ fn tls_config_from_pem(pem: &str) -> Option<Arc<ClientConfig>> {
     for certificate in CertificateDer::pem_slice_iter(pem.as_bytes()) {
         roots.add(certificate.ok()?).ok()?;
     }
-    (!roots.is_empty()).then(|| {
-        Arc::new(
-            ClientConfig::builder()
-                .with_root_certificates(roots)
-                .with_no_client_auth(),
-        )
-    })
+    if roots.is_empty() {
+        return None;
+    }
+    let config = ClientConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))
+        .with_safe_default_protocol_versions()
+        .expect("the provider supports the default versions")
+        .with_root_certificates(roots)
+        .with_no_client_auth();
+    Some(Arc::new(config))
 }
 
 /// Caches a TLS configuration, because loading the system's CAs is too slow to do for every connection.

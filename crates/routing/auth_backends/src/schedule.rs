@@ -228,7 +228,7 @@ impl BackendRegistry {
         for problem in &mut report.problems {
             *problem = problem.clone().on_node(&self.node);
         }
-        let bytes = postcard::to_allocvec(&StoredReport {
+        let bytes = postcard::to_vec(&StoredReport {
             request_counter,
             settings: settings.to_owned(),
             was_unavailable: backend.outage().is_some(),
@@ -293,7 +293,7 @@ mod tests {
             was_unavailable: false,
             report: SyncReport::default(),
         };
-        let bytes = postcard::to_allocvec(&stored).expect("a report can be serialized");
+        let bytes = postcard::to_vec(&stored).expect("a report can be serialized");
         let old = decode_report(&bytes[..bytes.len() - 2]);
         assert_eq!(old.map(|old| old.report), Some(stored.report));
     }

@@ -277,7 +277,7 @@ fn into_detached(bound: BoundStream, acked: u32, received: u32) -> DetachedStrea
 }
 
 fn encode(value: &impl Serialize) -> Vec<u8> {
-    postcard::to_allocvec(value).expect("serializing to a Vec cannot fail")
+    postcard::to_vec(value).expect("serializing to a Vec cannot fail")
 }
 
 #[cfg(test)]

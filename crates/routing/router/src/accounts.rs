@@ -291,7 +291,7 @@ mod tests {
         let online = account(1);
         cache.insert(&online);
         {
-            let sent_to = SmallVec::from_elem(7, 1);
+            let sent_to = SmallVec::from([7]);
             let awaiting_ack = account(2);
             awaiting_ack.in_flight().start(LogId::from_raw(1), &[], sent_to, 100);
             cache.insert(&awaiting_ack);

@@ -28,7 +28,7 @@ use storage::{LogId, LogUsage};
 
 /// The peers to notify when a row is released, as `(node, generation)` pairs. The generation identifies the transferred
 /// session that brought the row, or is 0 if the row was simply forwarded.
-pub(crate) type Origins = SmallVec<[(u64, u64); 1]>;
+pub(crate) type Origins = SmallVec<(u64, u64), 1>;
 
 /// One account's rows in flight.
 #[derive(Debug, Default)]
@@ -56,9 +56,9 @@ struct State {
 #[derive(Debug, Default)]
 struct InFlightMessage {
     /// Generations of the local sessions that hold the row.
-    local: SmallVec<[u64; 2]>,
+    local: SmallVec<u64, 2>,
     /// Peers that the row was forwarded to.
-    sent_to: SmallVec<[u64; 1]>,
+    sent_to: SmallVec<u64, 1>,
     /// Sessions that took the row with them to a peer, as `(full JID, node, generation on that node)`.
     transferred: Vec<(Jid, u64, u64)>,
     /// Peers that sent the row here and are awaiting its release.
@@ -151,10 +151,10 @@ impl InFlight {
     }
 
     /// Marks a row as in flight to the given local sessions and peers, replacing any previous holders.
-    pub(crate) fn start(&self, row: LogId, sessions: &[u64], sent_to: SmallVec<[u64; 1]>, bytes: usize) {
+    pub(crate) fn start(&self, row: LogId, sessions: &[u64], sent_to: SmallVec<u64, 1>, bytes: usize) {
         let mut state = self.state.lock();
         let sessions = sessions.iter().copied();
-        let local: SmallVec<[u64; 2]> = sessions
+        let local: SmallVec<u64, 2> = sessions
             .filter(|session| !state.add_copy(*session, row, Origins::new()))
             .collect();
         state.remove(row);
@@ -175,7 +175,7 @@ impl InFlight {
     pub(crate) fn add_holders(&self, row: LogId, sessions: &[u64], sent_to: &[u64]) {
         let mut state = self.state.lock();
         let sessions = sessions.iter().copied();
-        let local: SmallVec<[u64; 2]> = sessions
+        let local: SmallVec<u64, 2> = sessions
             .filter(|session| !state.add_copy(*session, row, Origins::new()))
             .collect();
         if local.is_empty() && sent_to.is_empty() {
@@ -192,7 +192,7 @@ impl InFlight {
         &self,
         row: LogId,
         sessions: &[u64],
-        sent_to: SmallVec<[u64; 1]>,
+        sent_to: SmallVec<u64, 1>,
         bytes: usize,
         store: impl FnOnce() -> Result<(), E>,
     ) -> Result<(), E> {
@@ -209,7 +209,7 @@ impl InFlight {
     /// Records that a local session holds a row forwarded by the node `origin`.
     pub(crate) fn receive_forwarded(&self, row: LogId, session: u64, origin: u64) {
         let mut state = self.state.lock();
-        if !state.add_copy(session, row, Origins::from_elem((origin, 0), 1)) {
+        if !state.add_copy(session, row, Origins::from([(origin, 0)])) {
             let entry = state.rows.entry(row).or_default();
             entry.add_local(session);
             entry.add_origin((origin, 0));

@@ -110,7 +110,7 @@ pub(crate) fn is_from_room(stanza: &Stanza) -> bool {
 }
 
 /// Returns the peers with sessions that match `to`. Each peer determines for itself which of them are available.
-fn nodes_for(router: &Router, to: &Jid) -> SmallVec<[u64; 2]> {
+fn nodes_for(router: &Router, to: &Jid) -> SmallVec<u64, 2> {
     match to.is_bare() {
         true => router.cluster_state().nodes_with_sessions(to),
         false => router

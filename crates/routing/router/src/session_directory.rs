@@ -17,7 +17,7 @@ use smallvec::SmallVec;
 use crate::{Session, Traffic};
 
 /// One account's sessions, oldest first.
-pub type Sessions = SmallVec<[Arc<Session>; 2]>;
+pub type Sessions = SmallVec<Arc<Session>, 2>;
 
 /// Number of shards. Sharding keeps logins and deliveries for different accounts from contending for one lock.
 const SHARDS: usize = 64;

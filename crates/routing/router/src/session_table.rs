@@ -194,7 +194,7 @@ impl SessionTable {
 
     /// Like [`Self::remote_sessions`], but does not allocate for a single session.
     #[must_use]
-    pub fn remote_entries(&self, account: &Jid) -> SmallVec<[Arc<SessionEntry>; 1]> {
+    pub fn remote_entries(&self, account: &Jid) -> SmallVec<Arc<SessionEntry>, 1> {
         self.cluster_state.remote_sessions.sessions(account.bare_str())
     }
 

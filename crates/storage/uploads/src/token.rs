@@ -27,7 +27,7 @@ pub(crate) struct Permission {
 impl Permission {
     /// Encodes the permission as a signed token, bound to the given file ID and name.
     pub(crate) fn sign(&self, key: &[u8; 32], id: &str, name: &str) -> String {
-        let content = postcard::to_allocvec(self).expect("integers and strings always serialize");
+        let content = postcard::to_vec(self).expect("integers and strings always serialize");
         let signature = hmac::sign(&signing_key(key), &signing_input(id, name, &content));
         URL_SAFE_NO_PAD.encode([signature.as_ref(), &content].concat())
     }

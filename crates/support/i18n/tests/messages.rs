@@ -97,7 +97,7 @@ fn external_text_is_never_translated() {
 #[test]
 fn postcard_preserves_template_and_json_renders_english() {
     let message = text!("it cannot be used: {reason}", reason = text!("it is empty"));
-    let bytes = postcard::to_allocvec(&message).unwrap();
+    let bytes = postcard::to_vec(&message).unwrap();
     assert_eq!(postcard::from_bytes::<Text>(&bytes).unwrap(), message);
     let json = serde_json::to_string(&message).unwrap();
     assert_eq!(json, "\"it cannot be used: it is empty\"");

@@ -189,7 +189,7 @@ impl TimeAxis {
             60..86_400 => "%Y-%m-%d %H:%M",
             _ => "%Y-%m-%d",
         };
-        time.to_zoned(self.zone.clone()).strftime(pattern).to_string()
+        time.to_zoned_datetime(self.zone.clone()).strftime(pattern).to_string()
     }
 }
 

@@ -76,7 +76,7 @@ pub(super) fn ticks(axis: &TimeAxis) -> Vec<Tick> {
     });
 
     let tick = |time: Timestamp| {
-        let local = time.to_zoned(axis.zone.clone());
+        let local = time.to_zoned_datetime(axis.zone.clone());
         let is_midnight = (local.hour(), local.minute()) == (0, 0);
         let pattern = match step {
             ..60 => "%H:%M:%S",
@@ -127,7 +127,7 @@ mod tests {
                 from,
                 until: from + SignedDuration::from_hours(hours),
                 step: Duration::from_mins(1),
-                zone: TimeZone::fixed(tz::offset(5).saturating_add(SignedDuration::from_mins(30))),
+                zone: TimeZone::fixed(tz::Offset::from_seconds(5 * 3600 + 30 * 60).expect("valid offset")),
             };
             let labels: Vec<String> = ticks(&axis).into_iter().map(|tick| tick.text).collect();
             assert_eq!(labels.join(" "), expected);

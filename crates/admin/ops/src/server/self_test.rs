@@ -402,7 +402,7 @@ async fn test_host(
             && earlier.all(|result| result.outcome == TestOutcome::Passed || result.is_serious);
     }
 
-    let encoded = postcard::to_allocvec(&(steps, cx.node_name())).expect("numbers and strings always serialize");
+    let encoded = postcard::to_vec(&(steps, cx.node_name())).expect("numbers and strings always serialize");
     match cx.storage.self_tests().put(host.id, &encoded).await {
         // A conflict means that the host was deleted during the test.
         Ok(()) | Err(StorageError::Conflict(_)) => Ok(()),

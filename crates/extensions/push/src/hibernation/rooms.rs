@@ -630,7 +630,7 @@ mod tests {
         );
         rooms.on_ping_response(&error("iq", "cancel", "not-acceptable"));
 
-        let mut moved: JoinedRooms = postcard::from_bytes(&postcard::to_allocvec(&rooms).unwrap()).unwrap();
+        let mut moved: JoinedRooms = postcard::from_bytes(&postcard::to_vec(&rooms).unwrap()).unwrap();
         moved.start_monitoring(Timestamp::constant(1, 0));
         let children = "<password>p</password><history since='1970-01-01T00:00:01Z'/>";
         let x = format!("<x xmlns='{}'>{children}</x>", ns::MUC);

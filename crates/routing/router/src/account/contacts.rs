@@ -135,7 +135,7 @@ impl Contact {
             groups: Cow::Borrowed(&item.groups),
             pending_in: item.pending_in.as_deref().map(Cow::Borrowed),
         };
-        let details = postcard::to_allocvec(&details).expect("plain data is always serializable");
+        let details = postcard::to_vec(&details).expect("plain data is always serializable");
         Self {
             jid,
             subscription: item.subscription,

@@ -40,9 +40,9 @@ pub(crate) struct DuplicateTracker {
 struct FirstCopy {
     row: LogId,
     /// Addressees of the copies seen so far. A second message to the same JID is a new message, even if identical.
-    addressees: SmallVec<[u64; 2]>,
+    addressees: SmallVec<u64, 2>,
     /// Sessions that received the first copy. They differ from its addressee if that session had ended.
-    delivered_to: SmallVec<[u64; 2]>,
+    delivered_to: SmallVec<u64, 2>,
 }
 
 /// An additional copy of a stored message.
@@ -99,7 +99,7 @@ impl DuplicateTracker {
         };
         let first = FirstCopy {
             row,
-            addressees: SmallVec::from_elem(self.hasher.hash_one(to.as_str()), 1),
+            addressees: SmallVec::from([self.hasher.hash_one(to.as_str())]),
             delivered_to: reached.map(|jid| self.hasher.hash_one(jid.as_str())).collect(),
         };
         let [recent, older] = &mut *self.tables.lock();

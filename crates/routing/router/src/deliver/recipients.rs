@@ -184,7 +184,7 @@ impl Recipients {
     }
 
     /// Returns the generations (node-local session IDs) of all local sessions, including carbon recipients.
-    pub(super) fn generations(&self) -> SmallVec<[u64; 2]> {
+    pub(super) fn generations(&self) -> SmallVec<u64, 2> {
         let sessions = self.local.iter().chain(&self.carbons.local);
         sessions.map(|session| session.generation).collect()
     }
@@ -204,9 +204,9 @@ impl Recipients {
     }
 
     /// Returns the distinct peers that have recipients.
-    pub(super) fn nodes(&self) -> SmallVec<[u64; 1]> {
+    pub(super) fn nodes(&self) -> SmallVec<u64, 1> {
         let entries = self.remote.iter().chain(&self.carbons.remote);
-        let mut nodes: SmallVec<[u64; 1]> = entries.map(|entry| entry.node).collect();
+        let mut nodes: SmallVec<u64, 1> = entries.map(|entry| entry.node).collect();
         nodes.sort_unstable();
         nodes.dedup();
         nodes

@@ -91,7 +91,7 @@ fn tentative_lock_does_not_hide_release_from_origin() {
         assert!(in_flight.lock_message(row));
         in_flight.receive_forwarded(row, PHONE, 3);
 
-        assert_eq!(release(&in_flight, PHONE), [(row, Origins::from_elem((3, 0), 1))]);
+        assert_eq!(release(&in_flight, PHONE), [(row, Origins::from([(3, 0)]))]);
         assert!(!in_flight.lock_message(row), "the replay should keep its lock");
         in_flight.cancel_lock(row);
         assert!(!in_flight.contains(row));

@@ -39,9 +39,9 @@ pub(crate) struct Backlog(Mutex<State>);
 #[derive(Debug, Default)]
 struct State {
     /// For each node, the last row up to which the log was replayed.
-    seen: SmallVec<[LogId; 1]>,
+    seen: SmallVec<LogId, 1>,
     /// The rows to replay, each with whether its node has committed it.
-    required: SmallVec<[(LogId, bool); 1]>,
+    required: SmallVec<(LogId, bool), 1>,
     /// Whether a replay is paused until the client consumes the current page.
     is_replay_pending: bool,
     /// Time of the last commit or replay progress, or when the first row became required.
@@ -54,7 +54,7 @@ struct State {
 
 /// A token for one read of the log, listing the required rows that the read covers.
 #[derive(Debug)]
-pub struct Replay(SmallVec<[LogId; 1]>);
+pub struct Replay(SmallVec<LogId, 1>);
 
 /// Guard that lets peers require rows during the replay that precedes a session's availability.
 pub(crate) struct InitialReplay<'a>(&'a Backlog);

@@ -14,7 +14,7 @@ use std::{
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;
-use parking_lot::{Mutex, RwLockReadGuard};
+use parking_lot::{Mutex, RecursiveRwLockReadGuard};
 use protocol::Jid;
 use smallvec::SmallVec;
 use storage::{LogId, Storage};
@@ -138,7 +138,7 @@ impl ClusterState {
 
     /// Returns the guard to hold from looking up an account's sessions until the stanza is sent to them or queued for
     /// the log. The holder must not block or await.
-    pub(crate) fn routing_guard(&self, bare: &str) -> RwLockReadGuard<'_, ()> {
+    pub(crate) fn routing_guard(&self, bare: &str) -> RecursiveRwLockReadGuard<'_, ()> {
         self.remote_sessions.routing_guard(bare)
     }
 
@@ -191,8 +191,8 @@ impl ClusterState {
     }
 
     /// Returns the distinct peers on which the account has sessions.
-    pub fn nodes_with_sessions(&self, account: &Jid) -> SmallVec<[u64; 2]> {
-        let mut nodes: SmallVec<_> = self
+    pub fn nodes_with_sessions(&self, account: &Jid) -> SmallVec<u64, 2> {
+        let mut nodes: SmallVec<_, _> = self
             .remote_sessions
             .sessions(account.bare_str())
             .iter()

@@ -13,14 +13,14 @@ use std::{
 
 use base::hash::RandomState;
 use hashbrown::{HashTable, hash_table::Entry};
-use parking_lot::{Mutex, RwLock, RwLockReadGuard};
+use parking_lot::{Mutex, RecursiveRwLock, RecursiveRwLockReadGuard, RwLock};
 use protocol::Jid;
 use smallvec::SmallVec;
 
 use super::{SessionEntry, departures::Departures};
 
 /// One account's remote sessions, oldest first.
-pub(crate) type Entries = SmallVec<[Arc<SessionEntry>; 1]>;
+pub(crate) type Entries = SmallVec<Arc<SessionEntry>, 1>;
 
 #[derive(Default)]
 struct Shard {
@@ -33,7 +33,7 @@ struct Shard {
     /// Sessions that recently ended or became unavailable. Locked after `entries`.
     departures: Mutex<Departures>,
     /// Read-locked from looking up a session until the stanza has been sent to it.
-    routing_guard: RwLock<()>,
+    routing_guard: RecursiveRwLock<()>,
     /// Lookup counters. They are per shard because a lookup already writes to the adjacent lock.
     hits: AtomicU64,
     misses: AtomicU64,
@@ -131,8 +131,8 @@ impl RemoteSessions {
     }
 
     /// See [`ClusterState::routing_guard`](super::ClusterState::routing_guard).
-    pub(super) fn routing_guard(&self, bare: &str) -> RwLockReadGuard<'_, ()> {
-        self.shard(bare).0.routing_guard.read_recursive()
+    pub(super) fn routing_guard(&self, bare: &str) -> RecursiveRwLockReadGuard<'_, ()> {
+        self.shard(bare).0.routing_guard.read()
     }
 
     /// Waits for every sender that looked up the account's sessions before this call. Later lookups see the current
@@ -189,7 +189,7 @@ impl RemoteSessions {
                 }
                 entries.push(entry);
             }
-            Entry::Vacant(free) => _ = free.insert(Entries::from_elem(entry, 1)),
+            Entry::Vacant(free) => _ = free.insert(Entries::from([entry])),
         }
         self.count.fetch_add(1, Ordering::AcqRel);
         None
@@ -259,7 +259,7 @@ impl RemoteSessions {
         let mut taken = Vec::new();
         for shard in &self.shards {
             shard.entries.write().retain(|entries| {
-                entries.retain(|entry| {
+                entries.retain_mut(|entry| {
                     let should_take = is_gone(entry);
                     if should_take {
                         if shard.forget(entry.node, entry.generation) {

@@ -23,7 +23,7 @@ pub(super) struct Locks {
     /// Lamport clock for tickets and round numbers.
     clock: u64,
     /// Never contains an empty queue.
-    queues: HashMap<Jid, SmallVec<[Request; 1]>, RandomState>,
+    queues: HashMap<Jid, SmallVec<Request, 1>, RandomState>,
     /// This node's requests that have not been granted yet.
     attempts: BTreeMap<Jid, Attempt>,
     effects: Vec<(Jid, Effect)>,

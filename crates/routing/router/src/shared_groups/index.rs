@@ -21,7 +21,7 @@ pub struct SharedGroupIndex {
     version: i64,
     groups: Vec<IndexedGroup>,
     /// Each account's groups, as positions in `groups`.
-    memberships: HashMap<Jid, SmallVec<[usize; 2]>, RandomState>,
+    memberships: HashMap<Jid, SmallVec<usize, 2>, RandomState>,
     /// For each host, the positions of the groups that are visible to all of its accounts.
     host_groups: HashMap<String, Vec<usize>>,
     /// The members' display names. See [`SharedGroups::names`].

@@ -214,7 +214,7 @@ impl BackupRecord {
 
 /// Encodes with postcard, which unlike JSON keeps a `Text` translatable after it is read back.
 fn encode(value: &impl Serialize) -> Vec<u8> {
-    postcard::to_allocvec(value).expect("serializing to a Vec cannot fail")
+    postcard::to_vec(value).expect("serializing to a Vec cannot fail")
 }
 
 fn decode<T: DeserializeOwned>(row: &Row, column: usize) -> Result<Option<T>, StorageError> {

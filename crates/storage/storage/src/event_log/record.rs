@@ -46,7 +46,9 @@ impl<'a> EventRecord<'a> {
             data: &data,
             content: &content,
         };
-        postcard::to_extend(&record, Vec::with_capacity(data.len() + content.len() + 160)).expect(INFALLIBLE)
+        let mut encoded = Vec::with_capacity(data.len() + content.len() + 160);
+        postcard::to_extend(&record, &mut encoded).expect(INFALLIBLE);
+        encoded
     }
 
     /// Iterates over the records in `block`, yielding each with its encoded bytes.

@@ -57,7 +57,7 @@ pub fn encode(value: &impl Serialize) -> Bytes {
 
 /// Like [`encode`], but returns a `Vec` for embedding in another message.
 pub fn to_vec(value: &impl Serialize) -> Vec<u8> {
-    postcard::to_allocvec(value).expect("plain data is always serializable")
+    postcard::to_vec(value).expect("plain data is always serializable")
 }
 
 /// Decodes a value received from `node`, counting and logging any failure.
@@ -68,7 +68,7 @@ pub fn decode<'a, T: Deserialize<'a>>(node: u64, bytes: &'a [u8]) -> Option<T> {
         .ok()
 }
 
-fn report_decode_error(node: u64, expected: &str, error: &postcard::Error) {
+fn report_decode_error(node: u64, expected: &str, error: &dyn std::error::Error) {
     crate::metrics::CLUSTER_FRAMES_UNREADABLE.increment();
     tracing::warn!(
         target: "cluster", node, expected, %error,
