@@ -7,10 +7,7 @@ use testenv::{Prerequisite, programs};
 
 /// Returns this test binary's build directory, such as `target/debug`.
 fn build_directory() -> Result<PathBuf> {
-    let test = std::env::current_exe().context("failed to locate the test binary")?;
-    // target/debug/deps/clients-0123456789abcdef
-    let directory = test.ancestors().nth(2).context("test binary is not in target/*/deps")?;
-    Ok(directory.to_path_buf())
+    programs::profile_directory().context("the test binary is not in a Cargo target directory")
 }
 
 /// Returns the `hearth` binary named by `HEARTH_BIN`, or else the one in this test's build directory.

@@ -25,14 +25,19 @@ pub fn tools_directory() -> Option<PathBuf> {
     if let Some(directory) = std::env::var_os("HEARTH_TEST_TOOLS") {
         return Some(directory.into());
     }
-    // Binaries are in target/PROFILE, tests one level deeper.
+    Some(profile_directory()?.with_file_name("tools")).filter(|tools| tools.is_dir())
+}
+
+/// Returns the directory that holds the binaries of the running executable's Cargo profile, such as `target/debug`.
+///
+/// Test executables are somewhere below it, at a depth that depends on the Cargo version.
+#[must_use]
+pub fn profile_directory() -> Option<PathBuf> {
     let executable = std::env::current_exe().ok()?;
-    executable
-        .ancestors()
-        .skip(2)
-        .take(2)
-        .map(|directory| directory.join("tools"))
-        .find(|tools| tools.is_dir())
+    let mut directories = executable.ancestors().skip(1);
+    directories
+        .find(|directory| directory.join("build").is_dir())
+        .map(Path::to_owned)
 }
 
 /// Returns the `PATH` entries, followed by the directories where distributions install daemons outside a regular user's
