@@ -89,10 +89,15 @@ fn with_substitute<T>(read: impl FnOnce(&(dyn Clock + 'static)) -> T) -> Option<
 }
 
 /// Converts Unix time in microseconds to a timestamp, saturating if out of range.
+///
+/// `Timestamp::MAX` stands for "never". It survives a round trip, although it has sub-microsecond digits.
 #[must_use]
 #[inline]
 pub fn time(micros: i64) -> Timestamp {
-    Timestamp::from_microsecond(micros).unwrap_or(if micros < 0 { Timestamp::MIN } else { Timestamp::MAX })
+    if micros >= Timestamp::MAX.as_microsecond() {
+        return Timestamp::MAX;
+    }
+    Timestamp::from_microsecond(micros).unwrap_or(Timestamp::MIN)
 }
 
 /// Returns a duration of `count` 24-hour days.
