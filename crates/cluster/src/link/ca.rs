@@ -13,7 +13,7 @@ use aws_lc_rs::pbkdf2::{self, PBKDF2_HMAC_SHA256};
 use aws_lc_rs::rand;
 use rcgen::{
     BasicConstraints, CertificateParams, CertifiedIssuer, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
-    KeyUsagePurpose,
+    KeyUsagePurpose, PKCS_ECDSA_P256_SHA256,
 };
 use rustls::RootCertStore;
 use rustls_pki_types::CertificateDer;
@@ -77,7 +77,8 @@ impl ClusterCa {
     /// # Errors
     /// Fails if the key or certificate cannot be generated.
     pub fn generate() -> Result<Self, IdentityError> {
-        let root = CertifiedIssuer::self_signed(ca_parameters()?, KeyPair::generate()?)?;
+        let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
+        let root = CertifiedIssuer::self_signed(ca_parameters()?, key)?;
         Ok(Self {
             certificate: root.der().clone(),
             issuer: Issuer::new(ca_parameters()?, KeyPair::try_from(root.key().serialize_der())?),

@@ -1,7 +1,7 @@
 //! The key pair with which a process authenticates to its peers. The public key appears in the node's certificates, and
 //! its hash is registered in the database so that peers can verify it.
 
-use rcgen::{KeyPair, PublicKeyData};
+use rcgen::{KeyPair, PKCS_ECDSA_P256_SHA256, PublicKeyData};
 use rustls::server::ParsedCertificate;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 use sha2::{Digest, Sha256};
@@ -17,13 +17,13 @@ pub struct ProcessKey {
 }
 
 impl ProcessKey {
-    /// Generates a new key pair.
+    /// Generates a new ECDSA P-256 key pair.
     ///
     /// # Errors
     /// Fails if the random number generator fails.
     pub fn generate() -> Result<Self, IdentityError> {
         Ok(Self {
-            pair: KeyPair::generate()?,
+            pair: KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?,
         })
     }
 

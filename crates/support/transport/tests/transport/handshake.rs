@@ -99,8 +99,8 @@ async fn ticket_and_queued_data_are_coalesced_with_next_write() {
 #[tokio::test]
 async fn channel_binding_works_after_hello_retry() {
     let provider = rustls::crypto::CryptoProvider {
-        // The client's first key share uses a group that the server does not support.
-        kx_groups: vec![kx_group::MLKEM768, kx_group::X25519],
+        // The client sends a key share only for its first post-quantum group, which the server does not support.
+        kx_groups: vec![kx_group::MLKEM768, kx_group::X25519MLKEM768],
         ..rustls::crypto::aws_lc_rs::default_provider()
     };
     let (client, _io, info) = client_with_provider(provider, &[&TLS13]).connect_to(&server()).await;

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use rcgen::{
     BasicConstraints, CertificateParams, CertificateRevocationList, CertificateRevocationListParams, CertifiedIssuer,
-    IsCa, KeyIdMethod, KeyPair, RevokedCertParams, date_time_ymd,
+    IsCa, KeyIdMethod, KeyPair, PKCS_ECDSA_P256_SHA256, RevokedCertParams, date_time_ymd,
 };
 use rustls::ClientConfig;
 use rustls::crypto::{CryptoProvider, aws_lc_rs};
@@ -58,7 +58,9 @@ pub(crate) fn test_ca() -> TestCa {
         rcgen::DnType::CommonName,
         format!("authority {:?}", std::time::Instant::now()),
     );
-    let issuer = CertifiedIssuer::self_signed(parameters, KeyPair::generate().unwrap()).unwrap();
+    // The channel binding tests expect signatures with SHA-256.
+    let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).unwrap();
+    let issuer = CertifiedIssuer::self_signed(parameters, key).unwrap();
     TestCa {
         dir: tempfile::tempdir().unwrap(),
         issuer,
