@@ -7,7 +7,9 @@ import { createRequire } from "node:module";
 import { json, text } from "node:stream/consumers";
 
 const { packages, port, client } = JSON.parse(process.argv[2]);
-const { default: Provider } = await import(createRequire(`${packages}/`).resolve("oidc-provider"));
+const load = (name) => import(createRequire(`${packages}/`).resolve(name));
+const { default: Provider } = await load("oidc-provider");
+const { createMemoryAdapter } = await load("oidc-provider/lib/adapters/memory_adapter.js");
 
 const HOUR_SECS = 3600;
 const DAY_SECS = 24 * HOUR_SECS;
@@ -17,6 +19,7 @@ const LOGIN_PAGE = `<!doctype html>
 
 /** Claims by login name. */
 const people = new Map();
+const adapter = createMemoryAdapter();
 let provider = createProvider();
 let isStopped = false;
 
@@ -27,7 +30,7 @@ const commands = {
   remove_person({ name }) {
     if (!people.delete(name)) throw new Error(`no person ${name}`);
   },
-  // Sessions and refresh tokens survive, because all providers in a process share one store.
+  // Sessions and refresh tokens survive, because the new provider uses the same adapter.
   rotate_keys() {
     provider = createProvider();
   },
@@ -79,6 +82,7 @@ async function interact(request, response) {
 function createProvider() {
   const { privateKey } = generateKeyPairSync("rsa", { modulusLength: 2048, privateKeyEncoding: { format: "jwk" } });
   const created = new Provider(`http://localhost:${port}`, {
+    adapter,
     clients: [{ ...client, grant_types: ["authorization_code", "refresh_token"] }],
     clientAuthMethods: ["client_secret_basic"],
     jwks: { keys: [privateKey] },

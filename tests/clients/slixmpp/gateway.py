@@ -21,19 +21,21 @@ async def start_slidge(home):
     return await asyncio.create_subprocess_exec(sys.executable, "-m", "slidge", *options.split(), cwd=sys.path[0])
 
 
-async def register(juliet):
+async def register(juliet, slidge):
     while True:
         try:
             await juliet.plugin["xep_0077"].get_registration(GATEWAY, timeout=TIMEOUT_SECS)
             break
         except IqError:  # Slidge is still starting.
+            if slidge.returncode is not None:
+                raise Failure(f"Slidge exited with status {slidge.returncode}") from None
             await asyncio.sleep(0.2)
     request = juliet.make_iq_set(ito=GATEWAY)
     request["register"]["username"], request["register"]["password"] = "juliet", "feather"
     await request.send(timeout=TIMEOUT_SECS)
 
 
-async def story():
+async def story(slidge):
     juliet = Session("juliet", os.environ["JULIET_PASSWORD"])
     for plugin in ("xep_0066", "xep_0280"):
         juliet.register_plugin(plugin)
@@ -41,7 +43,7 @@ async def story():
     await juliet.go_online()
     await juliet.plugin["xep_0280"].enable(timeout=TIMEOUT_SECS)
     with step("registration"):
-        await register(juliet)
+        await register(juliet, slidge)
     with step("roster"):
         for name in ("Mercutio", "Tybalt"):
             jid = f"{name.lower()}@{GATEWAY}"
@@ -65,9 +67,10 @@ async def main():
     with tempfile.TemporaryDirectory() as home:
         slidge = await start_slidge(home)
         try:
-            await story()
+            await story(slidge)
         finally:
-            slidge.kill()
+            if slidge.returncode is None:
+                slidge.kill()
             await slidge.wait()
 
 

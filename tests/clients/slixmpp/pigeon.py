@@ -1,6 +1,6 @@
 """Fake legacy network for Slidge. The user has two contacts and has just messaged one from the network's own app."""
 
-from slidge import BaseGateway, BaseSession, LegacyContact, LegacyRoster
+from slidge import BaseGateway, BaseSession, LegacyBookmarks, LegacyContact, LegacyRoster
 from slidge.util.types import LegacyAttachment
 
 NAMES = ("mercutio", "tybalt")
@@ -18,7 +18,7 @@ class Roster(LegacyRoster[Contact]):
             yield await self.by_legacy_id(name)
 
 
-class Session(BaseSession[Contact]):
+class Session(BaseSession[Roster, LegacyBookmarks]):
     async def login(self):
         self.create_task(self.story())
         return "flying"
