@@ -51,8 +51,8 @@ impl Db {
             let generation = primary.generation();
             if let Some(options) = primary.listen_options() {
                 tokio::select! {
-                    Err(error) = self.listen_once(options) => {
-                        debug!(%error, "database notification connection lost; reconnecting");
+                    result = self.listen_once(options) => {
+                        debug!(?result, "database notification connection lost; reconnecting");
                     }
                     () = primary.invalidated(generation) => {}
                 }
@@ -62,15 +62,19 @@ impl Db {
         std::future::pending().await
     }
 
-    async fn listen_once(&self, options: PgConnectOptions) -> Result<!, sqlx::Error> {
+    /// Forwards notifications until the connection is lost.
+    async fn listen_once(&self, options: PgConnectOptions) -> Result<(), sqlx::Error> {
         // `PgListener` requires a connection from an sqlx pool.
         let pool = PgPoolOptions::new().max_connections(1).connect_lazy_with(options);
         let mut listener = PgListener::connect_with(&pool).await?;
+        // COMPAT(sqlx, 0.9.1): the listener's own reconnection loop has no delay, and spins while the server is down.
+        listener.eager_reconnect(false);
         listener.listen(CHANNEL).await?;
-        loop {
-            // `None` means that the listener reconnected and may have missed a notification, so signal either way.
-            let _ = listener.try_recv().await?;
+        // A notification may have been missed while there was no connection.
+        self.changed.notify_one();
+        while listener.try_recv().await?.is_some() {
             self.changed.notify_one();
         }
+        Ok(())
     }
 }
