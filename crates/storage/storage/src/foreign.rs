@@ -193,7 +193,10 @@ async fn open_sqlite(path: &Path) -> Result<Connection, Text> {
 
 async fn connect_to(endpoint: &Endpoint) -> Result<Connection, sqlx::Error> {
     match endpoint {
-        Endpoint::Postgres { options, .. } => options.connect().await.map(Connection::Postgres),
+        Endpoint::Postgres { options, .. } => {
+            let options = encryption::with_current_certificates(options);
+            options.connect().await.map(Connection::Postgres)
+        }
         Endpoint::Mysql(options) => {
             // Enable autocommit, or a reused connection would keep its old snapshot and return stale passwords. Use
             // REPEATABLE READ, because an import needs all rows from a single snapshot. Leave `sql_mode` unchanged,

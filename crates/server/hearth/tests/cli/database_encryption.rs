@@ -69,6 +69,17 @@ fn database_certificate_must_be_trusted() {
 
 #[test]
 #[ignore = "needs a database server"]
+fn remote_address_from_environment_requires_trusted_certificate() {
+    let server = DatabaseServer::start("localhost");
+    let url = format!("postgres://hearth:hunter2@localhost:{}/x", server.port);
+    // This is not a loopback address, but connections to it reach this machine.
+    let environment = [("HEARTH_DATABASE__URL", url.as_str()), ("PGHOSTADDR", "0.0.0.0")];
+    let rejected = Home::new().hearth_with(&["account", "list"], &environment, "");
+    rejected.failed(1, "presented an untrusted certificate");
+}
+
+#[test]
+#[ignore = "needs a database server"]
 fn database_certificate_must_match_hostname() {
     let home = Home::new();
     let server = DatabaseServer::start("db.example");

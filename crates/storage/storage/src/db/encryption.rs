@@ -3,9 +3,9 @@
 //! A database server on another machine must present a trusted certificate unless the URL sets a TLS mode. For local
 //! connections, TLS is optional.
 
-use std::io;
 use std::net::IpAddr;
 use std::path::Path;
+use std::{env, io};
 
 use i18n::text;
 use sqlx::mysql::{MySqlConnectOptions, MySqlDatabaseError, MySqlSslMode};
@@ -36,9 +36,14 @@ const MYSQL: SuggestedParameters = SuggestedParameters {
 };
 
 /// Defaults to `verify-full` for a non-local PostgreSQL server, unless the URL sets a TLS mode.
+///
+/// The driver connects to `hostaddr` or `PGHOSTADDR` in preference to the host, so they decide whether it is local.
 pub(crate) fn apply_postgres_defaults(url: &str, options: PgConnectOptions) -> PgConnectOptions {
-    let host = without_brackets(options.get_host()).to_owned();
-    let is_local = options.get_socket().is_some() || is_local_host(&host);
+    let address = parameter(url, "hostaddr");
+    let host = without_brackets(address.unwrap_or(options.get_host())).to_owned();
+    let is_redirected = address.is_none() && env::var("PGHOSTADDR").is_ok_and(|address| is_remote_address(&address));
+    let is_socket = options.get_socket().is_some() || Path::new(&host).is_absolute();
+    let is_local = is_socket || (is_local_host(&host) && !is_redirected);
     let options = options.host(&host);
     if is_local || has_tls_mode(url) {
         options
@@ -59,6 +64,13 @@ pub(crate) fn apply_mysql_defaults(url: &str, options: MySqlConnectOptions) -> M
     }
 }
 
+/// Returns options that read the certificate files again, so that a rotation takes effect without a restart.
+///
+/// COMPAT(sqlx, 0.9.1): clones of the options share a cached TLS configuration, until a TLS setting is assigned.
+pub(crate) fn with_current_certificates(options: &PgConnectOptions) -> PgConnectOptions {
+    options.clone().ssl_mode(options.get_ssl_mode())
+}
+
 /// Error for a MySQL login that only works while the server has the password cached. See `connect_mysql`.
 #[derive(Debug, thiserror::Error)]
 #[error("caching_sha2_password over a Unix socket requires TLS")]
@@ -70,6 +82,8 @@ struct SocketNeedsTls;
 /// have it cached, as after a restart. Without TLS the driver always encrypts that password with RSA, but on a Unix
 /// socket MySQL expects it in clear text.
 pub(crate) async fn connect_mysql(options: &MySqlConnectOptions) -> Result<MySqlConnection, sqlx::Error> {
+    // Reread the certificate files. See `with_current_certificates`.
+    let options = options.clone().ssl_mode(options.get_ssl_mode());
     let mut connection = options.connect().await?;
     if options.get_socket().is_some() && needs_password_cache(&mut connection).await? {
         return Err(sqlx::Error::Configuration(Box::new(SocketNeedsTls)));
@@ -107,12 +121,19 @@ fn is_local_host(host: &str) -> bool {
     is_loopback || host.eq_ignore_ascii_case("localhost") || Path::new(host).is_absolute()
 }
 
+fn is_remote_address(address: &str) -> bool {
+    address.parse::<IpAddr>().is_ok_and(|address| !address.is_loopback())
+}
+
 fn has_tls_mode(url: &str) -> bool {
-    let parameters = url.split_once('?').map_or("", |(_, parameters)| parameters);
-    let mut names = parameters
-        .split('&')
-        .filter_map(|parameter| parameter.split('=').next());
-    names.any(|name| ["sslmode", "ssl-mode"].contains(&name))
+    parameter(url, "sslmode").or(parameter(url, "ssl-mode")).is_some()
+}
+
+/// Returns the last value of a query parameter, which is the one that the drivers use.
+fn parameter<'a>(url: &'a str, name: &str) -> Option<&'a str> {
+    let (_, parameters) = url.split_once('?')?;
+    let mut parameters = parameters.rsplit('&');
+    parameters.find_map(|parameter| parameter.strip_prefix(name)?.strip_prefix('='))
 }
 
 /// Converts an error from the initial connection attempt. For TLS problems, the message suggests a URL parameter that
@@ -175,18 +196,22 @@ fn is_hostname_mismatch(error: &io::Error) -> bool {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    use std::io::{Read, Write};
+    use std::io::{ErrorKind, Read, Write};
     use std::net::TcpListener;
 
     use crate::db::Endpoint;
     use crate::options::Target;
     use crate::{Options, Storage};
 
-    fn mode(url: &str) -> String {
-        let Target::Servers(endpoints) = url.parse().unwrap() else {
+    fn last_endpoint(url: &str) -> Endpoint {
+        let Target::Servers(mut endpoints) = url.parse().unwrap() else {
             panic!("{url} is a file")
         };
-        match endpoints.last().unwrap() {
+        endpoints.pop().unwrap()
+    }
+
+    fn mode(url: &str) -> String {
+        match last_endpoint(url) {
             Endpoint::Postgres { options, .. } => format!("{:?}", options.get_ssl_mode()),
             Endpoint::Mysql(options) => format!("{:?}", options.get_ssl_mode()),
         }
@@ -200,6 +225,12 @@ mod tests {
             ("postgres://h@localhost,db.example/x", "VerifyFull"),
             ("postgres://h@[2001:db8::7]/x", "VerifyFull"),
             ("postgres://h@localhost/x?host=db.example", "VerifyFull"),
+            ("postgres://h@localhost/x?hostaddr=192.0.2.7", "VerifyFull"),
+            (
+                "postgres://h@localhost/x?hostaddr=::1&hostaddr=2001:db8::7",
+                "VerifyFull",
+            ),
+            ("postgres:///x?hostaddr=192.0.2.7", "VerifyFull"),
             ("postgres://h@db.example/x?sslrootcert=/ca.pem", "VerifyFull"),
             ("postgres://h@db.example/x?sslmode=disable", "Disable"),
             ("postgres://h@db.example/x?a=b&ssl-mode=require", "Require"),
@@ -217,10 +248,54 @@ mod tests {
         for url in [
             "postgres://h@127.0.0.1/x",
             "postgres://h@[::1]/x",
+            "postgres://h@db.example/x?hostaddr=127.0.0.1",
             "postgres://h@localhost/x?host=/run/postgresql",
             "postgres://%2Frun%2Fpostgresql/x",
         ] {
             assert_eq!(mode(url), local, "{url}");
+        }
+    }
+
+    /// Starts a server that agrees to TLS and then hangs up, and returns its port.
+    fn start_server_that_hangs_up(scheme: &'static str) -> u16 {
+        // A MySQL handshake packet (protocol version 10) with the flags for TLS and protocol 4.1.
+        const MYSQL_GREETING: &[u8] =
+            b"\x33\0\0\0\x0a8.0.0\0\0\0\0\0saltsalt\0\x01\x8a\x2d\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0saltsaltsalt\0";
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let port = listener.local_addr().unwrap().port();
+        std::thread::spawn(move || {
+            while let Ok((mut stream, _)) = listener.accept() {
+                if scheme == "mysql" {
+                    let _ = stream.write_all(MYSQL_GREETING);
+                    let _ = stream.read_exact(&mut [0; 36]);
+                } else {
+                    let _ = stream.read_exact(&mut [0; 8]);
+                    let _ = stream.write_all(b"S");
+                }
+            }
+        });
+        port
+    }
+
+    #[tokio::test]
+    async fn each_connection_reads_ca_file() {
+        for (scheme, parameters) in [
+            ("postgres", "sslmode=verify-full&sslrootcert"),
+            ("mysql", "ssl-mode=VERIFY_IDENTITY&ssl-ca"),
+        ] {
+            let ca = tempfile::NamedTempFile::new().unwrap();
+            let port = start_server_that_hangs_up(scheme);
+            let url = format!("{scheme}://h@127.0.0.1:{port}/x?{parameters}={}", ca.path().display());
+            let endpoint = last_endpoint(&url);
+            let misses_file = async || match endpoint.open(0).await {
+                Err(sqlx::Error::Io(error)) => error.kind() == ErrorKind::NotFound,
+                Err(error) => panic!("{scheme}: {error}"),
+                Ok(_) => panic!("{scheme}: connected"),
+            };
+
+            assert!(!misses_file().await, "{scheme}");
+            ca.close().unwrap();
+            assert!(misses_file().await, "{scheme}");
         }
     }
 

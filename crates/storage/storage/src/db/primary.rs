@@ -172,7 +172,9 @@ impl Primary {
     pub(super) fn listen_options(&self) -> Option<PgConnectOptions> {
         let active = self.active.lock();
         match &self.endpoints[active.index?] {
-            Endpoint::Postgres { options, .. } if !active.has_pooler => Some(PgConnectOptions::clone(options)),
+            Endpoint::Postgres { options, .. } if !active.has_pooler => {
+                Some(encryption::with_current_certificates(options))
+            }
             _ => None,
         }
     }

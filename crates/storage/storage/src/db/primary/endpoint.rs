@@ -22,7 +22,7 @@ pub(crate) enum Endpoint {
 }
 
 /// A new connection and the replication state that its server reported.
-pub(super) struct Candidate {
+pub(in crate::db) struct Candidate {
     /// The endpoint's position in the database URL.
     pub(super) index: usize,
     pub(super) connection: Connection,
@@ -44,7 +44,7 @@ impl Candidate {
 
 impl Endpoint {
     /// Connects and probes the server. `index` is this endpoint's position in the URL.
-    pub(super) async fn open(&self, index: usize) -> Result<Candidate, sqlx::Error> {
+    pub(in crate::db) async fn open(&self, index: usize) -> Result<Candidate, sqlx::Error> {
         if let Some(database) = virtual_database::installed() {
             let connection = database.connect(index).await?;
             let timeline = connection.timeline();
@@ -101,7 +101,7 @@ async fn open_postgres(
     const STATE: &str = "SELECT current_setting('transaction_read_only'), \
                          (SELECT source FROM pg_settings WHERE name = 'application_name')";
     let mut connection = Connection::Postgres {
-        connection: options.connect().await?,
+        connection: encryption::with_current_certificates(options).connect().await?,
         has_pooler: false,
     };
     let state = connection.first_row(STATE).await?;
