@@ -55,7 +55,6 @@ use signals::Signals;
 const THREADS_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Initializes the process and runs the command given on the command line.
-#[must_use]
 pub fn execute() -> ExitCode {
     process::disable_huge_pages();
     process::install_tls_provider();

@@ -22,16 +22,14 @@ impl Request for GetName {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn call_returns_one_result_per_node() {
     let mut world = World::clustered(4).await;
-    for number in 0..3 {
-        world.nodes[number]
-            .rpc
-            .register(move |from, GetName(name): GetName| async move {
-                match number {
-                    1 => Err(Text::untranslated(format!("{name} refuses to answer {from}"))),
-                    2 => std::future::pending().await,
-                    _ => Ok(format!("{name} {number}")),
-                }
-            });
+    for (number, node) in world.nodes.iter().enumerate().take(3) {
+        node.rpc.register(move |from, GetName(name): GetName| async move {
+            match number {
+                1 => Err(Text::untranslated(format!("{name} refuses to answer {from}"))),
+                2 => std::future::pending().await,
+                _ => Ok(format!("{name} {number}")),
+            }
+        });
     }
     let caller = &world.nodes[0];
     let timeout = Some(Duration::from_millis(500));
