@@ -108,6 +108,8 @@ pub struct Session {
     pause: AtomicU32,
     /// Used to publish the session's priority and state to peers.
     pub(crate) cluster_state: Arc<ClusterState>,
+    /// Held from reading the session's entry until its update is queued. Locked before `flags`.
+    publish_lock: Mutex<()>,
     end: EndSignal,
 }
 
@@ -218,6 +220,7 @@ impl Session {
             cost: AtomicUsize::new(0),
             pause: AtomicU32::new(0),
             cluster_state,
+            publish_lock: Mutex::default(),
             end: EndSignal::default(),
         })
     }
@@ -308,9 +311,11 @@ impl Session {
     }
 
     /// Publishes the session's priority and state to peers.
-    fn publish_change(&self) {
+    pub(crate) fn publish_change(&self) {
         // A session that sends on behalf of an account has no resource and is never published.
         if !self.cluster_state.is_standalone() && !self.jid.is_bare() {
+            // Background stanzas run concurrently and the last update wins, so it must not carry an older entry.
+            let _guard = self.publish_lock.lock();
             self.cluster_state.peers().update(self.entry());
         }
     }

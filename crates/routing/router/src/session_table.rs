@@ -188,7 +188,7 @@ impl SessionTable {
             let peers = self.cluster_state.peers();
             peers.withdraw(session.jid.clone(), session.generation).await;
         } else if session.entry() != *entry {
-            self.cluster_state.peers().update(session.entry());
+            session.publish_change();
         }
     }
 

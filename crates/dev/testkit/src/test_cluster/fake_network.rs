@@ -274,6 +274,12 @@ impl Peers for Endpoint {
     }
 
     fn update(&self, entry: SessionEntry) {
+        let jid = entry.jid.as_str().as_bytes();
+        let pause = self.network.state.lock().send_pause.take_if(|it| it.matches(jid));
+        if let Some(pause) = pause {
+            pause.block();
+        }
+
         let mut state = self.network.state.lock();
         match state.sessions.get_mut(&entry.jid) {
             Some(existing) if existing.is_same(&entry) => *existing = entry.clone(),

@@ -22,8 +22,8 @@ pub(super) struct SendPause {
 }
 
 impl ClusterHarness {
-    /// Blocks the next thread that sends a frame containing `marker`, which must not be empty. The thread keeps the
-    /// router's locks, but holds none of the network's.
+    /// Blocks the next thread that sends a frame, or updates the entry of a full JID, containing `marker`, which must not
+    /// be empty. The thread keeps the router's locks, but holds none of the network's.
     ///
     /// Requires a multi-threaded runtime, and the frame must be sent by a spawned task rather than by the test itself.
     pub fn pause_sender(&self, marker: &'static str) -> PausedSender {

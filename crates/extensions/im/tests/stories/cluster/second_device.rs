@@ -19,7 +19,7 @@ use router::{
 };
 use storage::LogId;
 use testkit::{test_cluster::ClusterHarness, test_router::Client, wait::until};
-use tokio::{sync::Notify, time::sleep};
+use tokio::{sync::Notify, task::spawn_blocking, time::sleep};
 
 const JULIET: &str = "juliet@localhost";
 const PHONE: &str = "juliet@localhost/phone";
@@ -119,6 +119,35 @@ async fn transfer_waits_for_sender_that_has_routed_to_old_session() {
 
     assert_eq!(receive(&cluster, &mut phone, 1).await, [SUSPENDED]);
     assert_eq!(phone.close_error(), None);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn concurrent_presence_does_not_unpublish_carbons() {
+    let cluster = ClusterHarness::open(2).await;
+    let mut desk = desk(&cluster, 1).await;
+    let _romeo = cluster.harness(1).online(ROMEO).await;
+    let mut phone = cluster.harness(2).online(PHONE).await;
+    cluster.settle().await;
+
+    // A background presence stops after reading the session's entry, which has no carbons yet.
+    let mut paused = cluster.pause_sender(PHONE);
+    let session = phone.session.clone();
+    let presence = session.presence().expect("the phone is available");
+    let priority_change = spawn_blocking(move || session.set_available(presence, 1));
+    paused.wait_until_blocked().await;
+
+    let session = phone.session.clone();
+    let carbons_request = spawn_blocking(move || session.set_carbons(true));
+    let started = Instant::now();
+    while !carbons_request.is_finished() && started.elapsed() < MAX_PREEMPTION {
+        sleep(POLL_INTERVAL).await;
+    }
+    drop(paused);
+    priority_change.await.expect("the presence should not panic");
+    carbons_request.await.expect("the request should not panic");
+
+    desk.sends(&chat(ROMEO, "1")).await;
+    assert_eq!(receive(&cluster, &mut phone, 1).await, ["1"]);
 }
 
 #[tokio::test]
