@@ -20,6 +20,8 @@ use crate::from_env;
 use deployment::Processes;
 
 const NODES: usize = 3;
+/// Number of rounds to draw before concluding that a combination of faults cannot occur.
+const COMBINATION_SEARCH_LIMIT: usize = 100_000;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn guarantees_hold_without_faults() -> Result<()> {
@@ -60,9 +62,19 @@ async fn run_random_faults(
     println!("HEARTH_CHAOS_SEED={seed}");
     let duration = Duration::from_secs(60 * from_env("HEARTH_CHAOS_MINUTES", default_minutes)?);
 
+    let kinds = from_env("HEARTH_CHAOS_WITH", String::new())?;
+    let kinds: Vec<String> = kinds.split_terminator(',').map(str::to_owned).collect();
+    ensure!(
+        Round::random(NODES, seed, is_supported)
+            .take(COMBINATION_SEARCH_LIMIT)
+            .any(|round| round.combines(&kinds)),
+        "invalid HEARTH_CHAOS_WITH: no round on {database} combines {kinds:?}"
+    );
+
     // Rounds are drawn lazily, so the clock starts after the setup, and the last round runs to completion.
     let mut started: Option<Instant> = None;
     let rounds = Round::random(NODES, seed, is_supported)
+        .filter(move |round| round.combines(&kinds))
         .take_while(move |_| started.get_or_insert_with(Instant::now).elapsed() < duration);
     run(&format!("{database}-{seed}"), processes, rounds, seed).await
 }

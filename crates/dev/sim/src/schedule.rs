@@ -113,6 +113,15 @@ impl Round {
         injected.collect()
     }
 
+    /// Returns whether this round has faults of all these [kinds](Fault::kind).
+    #[must_use]
+    pub fn combines(&self, kinds: &[String]) -> bool {
+        let faults = self.faults();
+        kinds
+            .iter()
+            .all(|kind| faults.iter().any(|fault| fault.kind() == *kind))
+    }
+
     /// Returns all steps, sorted by their offset from the start of the round.
     pub(crate) fn steps(&self) -> Vec<(Duration, Step)> {
         let mut steps: Vec<_> = self.incidents.iter().flat_map(|incident| incident.0.clone()).collect();

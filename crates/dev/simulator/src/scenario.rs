@@ -79,11 +79,7 @@ impl Scenario {
 
     /// Returns whether one round has faults of all these kinds.
     pub(crate) fn combines(&self, kinds: &[String]) -> bool {
-        self.complete_rounds().any(|round| {
-            kinds
-                .iter()
-                .all(|kind| round.faults().iter().any(|fault| fault.kind() == *kind))
-        })
+        self.complete_rounds().any(|round| round.combines(kinds))
     }
 
     fn complete_rounds(&self) -> impl Iterator<Item = Round> {
