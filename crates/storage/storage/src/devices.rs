@@ -133,6 +133,7 @@ impl Devices {
 
     /// Runs [`RECORD`]. Returns `false` if all devices are known to have existed already, which only PostgreSQL reports.
     async fn upsert(&self, values: &[Value<'_>]) -> Result<bool, StorageError> {
+        // The difference is zero for a row that was just inserted.
         const RECORD_AND_FIND_NEW: &str = concat!(record!(), " RETURNING last_seen - first_seen");
         if self.db.kind() != DatabaseKind::Postgres {
             return self.db.execute(RECORD, values).await.map(|_| true);
