@@ -266,6 +266,16 @@ impl ClusterHarness {
         }
     }
 
+    /// Like [`Self::delay_requests`], but the requests are handled, and only their responses are paused.
+    pub fn delay_responses(&self, node: u64, is_delayed: bool) {
+        let mut state = self.network.state.lock();
+        if is_delayed {
+            state.delayed_responses.insert(node);
+        } else {
+            state.delayed_responses.remove(&node);
+        }
+    }
+
     /// Delivers the requests that have timed out, as a congested link eventually would. The responses are discarded.
     pub async fn deliver_late_requests(&self) {
         let requests = std::mem::take(&mut self.network.state.lock().late_requests);

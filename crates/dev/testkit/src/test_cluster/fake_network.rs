@@ -51,6 +51,8 @@ pub(super) struct State {
     pub(super) pending_stalls: HashMap<u64, u32>,
     /// The nodes whose outgoing requests currently block.
     pub(super) delayed_requesters: HashSet<u64>,
+    /// The nodes whose requests are handled, but whose responses currently block.
+    pub(super) delayed_responses: HashSet<u64>,
     /// Requests that timed out before reaching their target, as `(from, to, request)`.
     pub(super) late_requests: Vec<(u64, u64, Bytes)>,
     /// Total number of frames sent.
@@ -366,6 +368,10 @@ impl Peers for Endpoint {
                     Err(error) => Err(error),
                 };
                 responses.push((node, response));
+            }
+
+            while network.state.lock().delayed_responses.contains(&me) {
+                tokio::time::sleep(POLL_INTERVAL).await;
             }
             responses
         })

@@ -5,6 +5,9 @@
 //! Invariant: a page never skips a message that has already been delivered to anyone. A message can be delivered before
 //! it is committed, so each query first waits for pending writes (see `Context::flush_archive`). The exception
 //! is a catch-up from a room's newest message: rooms commit before they deliver, so the page is known to be empty.
+//!
+//! Messages that arrive after that barrier can commit out of order if the account's sequencer changes. A page that
+//! contains one is therefore read again after a second barrier.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -83,6 +86,7 @@ pub(super) struct ArchivePage {
 }
 
 /// The range, direction and page size that a query selects.
+#[derive(Clone)]
 struct Selection {
     filter: ArchiveFilter,
     /// The end of the range at which reading starts.
@@ -160,6 +164,8 @@ impl Archive<'_> {
         }
 
         let unavailable = |error| cx.unavailable("reading an archive", &error);
+        let log = cx.storage().log();
+        let flushed_up_to = log.next_id();
         cx.flush_archive(self.owner, Some(reader)).await.map_err(unavailable)?;
         let archives = cx.features().find::<Archives>().ok_or(Condition::ServiceUnavailable)?;
         let _permit = archives
@@ -167,7 +173,6 @@ impl Archive<'_> {
             .acquire(cx.trust_policy().origin(reader).to_owned(), 1)
             .await;
 
-        let log = cx.storage().log();
         let selection = self.select(cx, &query).await?;
         if selection.page_size == 0 {
             let count = match (query.ids.is_empty(), &query.text) {
@@ -181,14 +186,22 @@ impl Archive<'_> {
             return Ok(self.build_page(log.clock(), &query, &[], count == Some(0), false, count));
         }
 
-        let (mut rows, stop) = match (query.ids.is_empty(), &query.text) {
-            (false, _) => self.read_ids(cx, &query, &selection).await?,
-            (true, Some(text)) => {
-                let search = self.begin_search(cx, text).await?;
-                self.read(cx, &selection, Some(search)).await?
+        let (mut rows, mut stop) = self.read_page(cx, &query, &selection).await?;
+        if matches!(self.owner, LogOwner::Account(_))
+            && !cx.is_standalone()
+            && let Some(newest) = rows.iter().map(|row| row.id).max()
+            && newest > flushed_up_to
+        {
+            cx.flush_archive(self.owner, None).await.map_err(unavailable)?;
+            let mut bounded = selection.clone();
+            bounded.filter.before = Some(LogId::from_raw(newest.raw() + 1));
+            let (bounded_rows, bounded_stop) = self.read_page(cx, &query, &bounded).await?;
+            rows = bounded_rows;
+            // Only the first read knows whether messages follow the bound.
+            if bounded_stop != Stop::Complete {
+                stop = bounded_stop;
             }
-            (true, None) => self.read(cx, &selection, None).await?,
-        };
+        }
         if selection.end == PageEnd::Newest {
             rows.reverse();
         }
@@ -325,6 +338,23 @@ impl Archive<'_> {
         let row = cx.storage().log().get(self.owner, parse_id(id)?).await;
         let row = row.map_err(|error| cx.unavailable("reading an archive", &error))?;
         row.filter(|row| row.is_archived).ok_or_else(not_found)
+    }
+
+    /// Reads the rows that `query` selects, in paging order.
+    async fn read_page(
+        &self,
+        cx: &Context,
+        query: &Query,
+        selection: &Selection,
+    ) -> Result<(Vec<StoredMessage>, Stop), StanzaError> {
+        match (query.ids.is_empty(), &query.text) {
+            (false, _) => self.read_ids(cx, query, selection).await,
+            (true, Some(text)) => {
+                let search = self.begin_search(cx, text).await?;
+                self.read(cx, selection, Some(search)).await
+            }
+            (true, None) => self.read(cx, selection, None).await,
+        }
     }
 
     /// Reads a page's rows in paging order.

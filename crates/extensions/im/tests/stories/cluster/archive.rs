@@ -1,12 +1,18 @@
 //! Archives and carbons when the parties are connected to different nodes.
 
+use std::{pin::pin, time::Duration};
+
 use protocol::{IqType, Kind, ns};
+use storage::{ArchiveFilter, LogId, PageEnd, StoredMessage};
 use testkit::{test_cluster::ClusterHarness, test_router::Client};
+use tokio::time::timeout;
 
 use crate::cluster::offline::{numbered, romeo_and_juliet, with_remote_sequencer};
 
 const QUERY: &str = "<iq type='set' id='q'><query xmlns='urn:xmpp:mam:2'/></iq>";
 const ENABLE: &str = "<iq type='set' id='c'><enable xmlns='urn:xmpp:carbons:2'/></iq>";
+/// Time for which a query may run before the test goes on without its response.
+const QUERY_HEAD_START: Duration = Duration::from_millis(200);
 
 /// Queries the client's whole archive and returns the number of results.
 async fn archived(client: &mut Client) -> usize {
@@ -74,6 +80,70 @@ async fn query_waits_for_unreachable_peer() {
     tokio::join!(phone.sends(QUERY), healing);
     let all = std::iter::from_fn(|| phone.next_stanza());
     assert_eq!(all.filter(|stanza| stanza.has("result", ns::MAM)).count(), 1);
+}
+
+#[tokio::test]
+async fn page_has_no_hole_if_sequencers_commit_out_of_order() {
+    // The paging parameters, and the expected messages out of three.
+    let cases = [
+        ("", 0..3),
+        ("<after>FIRST</after>", 1..3),
+        ("<max>2</max>", 0..2),
+        ("<before/>", 0..3),
+        ("<max>2</max><before/>", 1..3),
+    ];
+    for (paging, expected) in cases {
+        let (cluster, mut romeo, _juliet) = romeo_and_juliet(3).await;
+        let mut phone = cluster.harness(3).client("juliet@localhost/phone").await;
+        romeo.sends(&numbered(1)).await;
+        cluster.settle().await;
+        phone.skips();
+
+        let old_log = cluster.harness(1).router.storage().log();
+        let new_log = cluster.harness(2).router.storage().log();
+        let owner = phone.session.account.id.into();
+        let filter = ArchiveFilter::default();
+        let page = old_log.archived_page(owner, &filter, PageEnd::Oldest, 1).await;
+        let first = page.expect("the archive should be readable").rows.remove(0);
+        let row = |id: LogId| StoredMessage { id, ..first.clone() };
+
+        let set = paging.replace("FIRST", &first.id.to_string());
+        let request = format!(
+            "<iq type='set' id='q'><query xmlns='{}'><set xmlns='{}'>{set}</set></query></iq>",
+            ns::MAM,
+            ns::RSM
+        );
+        let mut ids = vec![first.id];
+        {
+            // The peers report that they have nothing to commit, but the query reads only later.
+            cluster.delay_responses(3, true);
+            let mut query = pin!(phone.sends(&request));
+            assert!(timeout(QUERY_HEAD_START, &mut query).await.is_err());
+
+            // The account's sequencer changes, and the successor commits first.
+            ids.push(old_log.next_id());
+            new_log.observe(ids[1]);
+            ids.push(new_log.next_id());
+            let commit = new_log.append(row(ids[2])).expect("the queue should have space");
+            commit.await.expect("the commit should succeed");
+
+            let mut is_answered = false;
+            let slow_commit = async {
+                drop(old_log.append(row(ids[1])).expect("the queue should have space"));
+                cluster.delay_responses(3, false);
+                is_answered = timeout(QUERY_HEAD_START, &mut query).await.is_ok();
+            };
+            cluster.without_commits(slow_commit).await;
+            if !is_answered {
+                query.await;
+            }
+        }
+
+        let results: Vec<LogId> = std::iter::from_fn(|| phone.next_stanza())
+            .filter_map(|stanza| stanza.find("result", ns::MAM)?.to_element().get("id")?.parse().ok())
+            .collect();
+        assert_eq!(results, ids[expected], "{paging}");
+    }
 }
 
 #[tokio::test]
