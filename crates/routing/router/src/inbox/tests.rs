@@ -586,6 +586,17 @@ fn second_transfer_keeps_deferred_messages_behind_the_first() {
 }
 
 #[test]
+fn direct_messages_stay_held_if_second_transfer_completes_before_their_release() {
+    let inbox = Inbox::for_transfer(8, RemainingMessages::Nothing);
+    inbox.push_remote(row(2)).unwrap();
+    inbox.push_transferred(InboxEntry::Stanza(row(1)), true).unwrap();
+
+    let (queued, held) = inbox.close_and_take_parts();
+    assert!(queued.is_empty(), "the next node would deliver these before its replay");
+    assert_eq!(ids(held), ["1", "2"]);
+}
+
+#[test]
 fn deferred_messages_are_taken_separately_for_transfer() {
     let inbox = Inbox::new(4);
     inbox.defer_remote();
