@@ -349,9 +349,9 @@ impl Inbox {
         let mut state = self.state.lock();
         state.is_closed = true;
         state.waker = None;
-        let mut queued = state.drain();
-        queued.extend(state.deferred_direct.take().into_iter().flatten());
-        (queued, state.take_held())
+        // The session's next transfer can complete on another thread just before the previous one releases these.
+        state.release_direct(self.capacity);
+        (state.drain(), state.take_held())
     }
 }
 

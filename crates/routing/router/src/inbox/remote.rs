@@ -12,7 +12,9 @@
 
 use storage::LogId;
 
-use super::{DeferredQueue, Delivery, EnqueueError, Inbox, InboxEntry, RemainingMessages, held::must_keep_order, wake};
+use super::{
+    DeferredQueue, Delivery, EnqueueError, Inbox, InboxEntry, RemainingMessages, State, held::must_keep_order, wake,
+};
 
 impl Inbox {
     /// Creates the inbox for a session that is being transferred to this node. Stanzas passed to [`Inbox::push`] are
@@ -130,19 +132,26 @@ impl Inbox {
     /// Queues the stanzas deferred during a transfer. Called once the old node has forwarded everything.
     pub(crate) fn release_direct(&self) {
         let mut state = self.state.lock();
-        let Some(deferred_direct) = state.deferred_direct.take() else {
+        state.release_direct(self.capacity);
+        let waker = state.waker.take();
+        drop(state);
+        wake(waker);
+    }
+}
+
+impl State {
+    /// Stops deferring direct stanzas, and appends them behind the forwarded ones, including any that are held.
+    pub(super) fn release_direct(&mut self, capacity: usize) {
+        let Some(deferred_direct) = self.deferred_direct.take() else {
             return;
         };
         for mut entry in deferred_direct {
             if let InboxEntry::Stanza(delivery) = &mut entry
-                && !state.archive_queries.screen(&mut delivery.stanza)
+                && !self.archive_queries.screen(&mut delivery.stanza)
             {
                 continue;
             }
-            state.append_in_order(entry, self.capacity);
+            self.append_in_order(entry, capacity);
         }
-        let waker = state.waker.take();
-        drop(state);
-        wake(waker);
     }
 }
