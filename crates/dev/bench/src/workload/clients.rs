@@ -304,6 +304,9 @@ impl Clients {
 
         let id = text_attribute(error, b"id")?;
         let request = match id.split_once('-')?.0 {
+            "start" => stanzas::opening_requests(self.population.account_of(session))
+                .into_iter()
+                .find(|request| text_attribute(request.as_bytes(), b"id") == Some(id))?,
             "disco" => stanzas::room_disco(room?),
             "catchup" => stanzas::catch_up(room, self.archive(session, room).anchor.as_deref()),
             _ => {
