@@ -89,10 +89,16 @@ async fn announce_locally(directed: &PeerDirectedPresence, cx: &Context, lost: &
             cx.send(unavailable(&entry.jid).to(to)).await;
         }
     }
+
+    let mut lost_by_account: HashMap<&str, Vec<&Arc<SessionEntry>>> = HashMap::new();
+    for entry in lost {
+        lost_by_account.entry(entry.jid.bare_str()).or_default().push(entry);
+    }
+
     let mut deferred = Vec::new();
     for (account, viewers) in viewers(cx, lost) {
         let authorized = filter_authorized(cx, &account, &viewers).await;
-        for entry in lost.iter().filter(|entry| entry.jid.bare_str() == account.as_str()) {
+        for entry in lost_by_account.remove(account.as_str()).unwrap_or_default() {
             if let Some(authorized) = &authorized {
                 notify(cx, entry, authorized);
                 continue;
