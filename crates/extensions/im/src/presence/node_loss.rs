@@ -11,6 +11,7 @@ use parking_lot::Mutex;
 use protocol::{Jid, Kind, PresenceType};
 use router::{Account, Context, Gap, RoutingState, Session, SessionEntry};
 use storage::AccountId;
+use tokio::task::coop::consume_budget;
 
 use crate::contact::audience::{
     available_sessions, copy_addressed_to, is_visible, may_see, try_send_to_session, unavailable,
@@ -95,21 +96,28 @@ async fn announce_locally(directed: &PeerDirectedPresence, cx: &Context, lost: &
         lost_by_account.entry(entry.jid.bare_str()).or_default().push(entry);
     }
 
-    let mut deferred = Vec::new();
+    // Viewers who have already seen a session learn nothing new about it, so they need no check against the blocklist.
+    // They are nearly all viewers, which saves a query per lost account.
+    let mut unchecked = Vec::new();
     for (account, viewers) in viewers(cx, lost) {
-        let authorized = filter_authorized(cx, &account, &viewers).await;
         for entry in lost_by_account.remove(account.as_str()).unwrap_or_default() {
-            if let Some(authorized) = &authorized {
-                notify(cx, entry, authorized);
-                continue;
-            }
-            // The blocklist is unknown, but those who have already seen the session learn nothing new about it.
             let (aware, unverified): (Vec<_>, Vec<_>) = viewers
                 .iter()
                 .cloned()
                 .partition(|viewer| cx.resync().presence.was_shown(&entry.jid, viewer.account.id));
             notify(cx, entry, &aware);
-            deferred.push((entry.clone(), unverified));
+            if !unverified.is_empty() {
+                unchecked.push((Arc::clone(entry), unverified));
+            }
+        }
+        consume_budget().await;
+    }
+
+    let mut deferred = Vec::new();
+    for (entry, viewers) in unchecked {
+        match filter_authorized(cx, &entry.jid.to_bare(), &viewers).await {
+            Some(authorized) => notify(cx, &entry, &authorized),
+            None => deferred.push((entry, viewers)),
         }
     }
     if !deferred.is_empty() {
