@@ -39,7 +39,7 @@ use crate::{
     throttle::Standings,
     trust_level::is_limited_by_domain,
     unanswered_joins::UnansweredJoins,
-    wire::{Delivery, MoveCause, Payload, Report, Request, SessionMove, SessionRecord, Update},
+    wire::{Delivery, Message, MoveCause, Packet, Payload, Report, Request, SessionMove, SessionRecord, Update},
 };
 
 /// Idle time after which an unused relay exits.
@@ -607,7 +607,12 @@ impl Relay {
                 let node = self.cx.node();
                 room.send(&self.cx, RoomEvent::Packet { node, payload })
             }
-            Owner::Peer(owner) => self.shared.send(&self.cx, *owner, &self.room, payload),
+            // Acks are cumulative, so a request under a new ID would settle those that were lost with the old one.
+            Owner::Peer(owner) => {
+                let room = self.room.clone();
+                let message = Message::Room(Packet { room, payload });
+                self.cx.send_to_service_as(self.reported_node, *owner, &message)
+            }
         };
         if !is_sent {
             self.owner = Owner::Unknown;

@@ -9,13 +9,23 @@ use super::{
     Inbound,
     frame::{self, Frame},
 };
-use crate::{BoxFuture, Context, Forwarder, Router, Service};
+use crate::{BoxFuture, Context, Forwarder, Peers, Router, Service};
 
 /// Maximum size in bytes of a message, request or response, chosen so that every link accepts it.
 pub const MAX_SERVICE_MESSAGE: usize = 1000 * 1024;
 
 /// RPC for features and services.
 impl Context {
+    /// Like [`Self::send_to_service`], but also returns `false` unless this node still has the ID `incarnation`.
+    ///
+    /// Use it for a message that must not overtake those that were lost with a previous incarnation. Checking
+    /// [`Self::node`] first is not enough, because another thread can complete a rejoin in between.
+    #[must_use]
+    pub fn send_to_service_as<M: Message>(&self, incarnation: u64, node: u64, message: &M) -> bool {
+        let peers = self.router.cluster_state().peers();
+        peers.me() == incarnation && send_message(&*peers, node, message)
+    }
+
     /// Sends a request to a peer and returns its response.
     pub fn call<R: Request>(
         &self,
@@ -100,12 +110,7 @@ impl Forwarder {
     /// message is returned through [`Service::messages_undelivered`].
     #[must_use]
     pub fn send_to_service<M: Message>(&self, node: u64, message: &M) -> bool {
-        let message = base::rpc::to_vec(message);
-        let frame = frame::encode(&Frame::ServiceMessage {
-            service: M::SERVICE,
-            message: &message,
-        });
-        message.len() <= MAX_SERVICE_MESSAGE && self.cluster_state.peers().send(node, frame).is_ok()
+        send_message(&*self.cluster_state.peers(), node, message)
     }
 
     /// Sends a request to all peers. Returns one response per peer, or `None` where the call failed.
@@ -134,4 +139,13 @@ impl Forwarder {
             (responses, unreachable)
         })
     }
+}
+
+fn send_message<M: Message>(peers: &dyn Peers, node: u64, message: &M) -> bool {
+    let message = base::rpc::to_vec(message);
+    let frame = frame::encode(&Frame::ServiceMessage {
+        service: M::SERVICE,
+        message: &message,
+    });
+    message.len() <= MAX_SERVICE_MESSAGE && peers.send(node, frame).is_ok()
 }

@@ -97,6 +97,17 @@ async fn service_receives_peer_messages_in_order() {
 }
 
 #[tokio::test]
+async fn message_of_another_incarnation_is_not_sent() {
+    let cluster = ClusterHarness::open(2).await;
+    let notes = RecordingService::connect(&cluster, 2);
+    let cx = cluster.harness(1).router.context();
+    assert!(!cx.send_to_service_as(cx.node() + 10, 2, &Note("stale")));
+    assert!(cx.send_to_service_as(cx.node(), 2, &Note("current")));
+    cluster.settle().await;
+    assert_eq!(notes.take(), ["1: current"]);
+}
+
+#[tokio::test]
 async fn service_handles_peer_requests() {
     let cluster = ClusterHarness::open(2).await;
     let cx = cluster.harness(1).router.context();
