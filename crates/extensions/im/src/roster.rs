@@ -96,7 +96,7 @@ impl Feature for Roster {
         }
         match gap {
             Gap::RosterSince(version) => push_order::schedule_changes_since(cx, session, *version).await,
-            Gap::RosterItem(jid) => push_order::push_again(session, jid).await,
+            Gap::RosterItem(jid) => push_order::push_again(cx, session, jid).await,
             _ => {}
         }
     }

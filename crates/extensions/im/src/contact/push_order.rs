@@ -5,7 +5,8 @@
 //!
 //! Within a node, [`Account::roster_push_lock`] is held from an edit until its push. Each node also pushes the edits announced
 //! by its peers, which can arrive out of order. When a node sees a gap in the versions, it reads the missed changes
-//! from the database and ignores their announcements once they arrive.
+//! from the database and ignores their announcements once they arrive. The pushes can then be ahead of the cached
+//! roster, so no item is pushed from the cache until it has been reloaded.
 
 use std::collections::BTreeSet;
 
@@ -129,7 +130,7 @@ pub(crate) async fn push_peer_change(cx: &Context, account: &Account, notice: &S
 /// The database may have lost a commit, for example in a failover. No sequence of roster versions describes such a
 /// rollback, so the pushes carry [`PARTIAL_VERSION`].
 pub(crate) async fn push_differences(cx: &Context, account: &Account, before: &Profile) {
-    let _push_lock = account.roster_push_lock().await;
+    let pushed_version = account.roster_push_lock().await;
     let Some(profile) = account.loaded_profile() else {
         return;
     };
@@ -144,8 +145,8 @@ pub(crate) async fn push_differences(cx: &Context, account: &Account, before: &P
         }
     }
 
-    if items.len() > MAX_CATCH_UP_CHANGES {
-        // Gaps are filled at the pace at which the client reads.
+    if items.len() > MAX_CATCH_UP_CHANGES || is_behind_pushes(account, &new, *pushed_version) {
+        // Gaps are filled after a reload, and at the pace at which the client reads.
         for session in interested_sessions(cx, account) {
             let changed = items.iter().filter_map(|item| item.get("jid"));
             cx.resync().gaps.add(
@@ -208,13 +209,30 @@ pub(crate) async fn schedule_changes_since(cx: &Context, session: &Session, vers
 }
 
 /// Pushes the cached item for `jid` to a session that may have missed a change to it.
-pub(crate) async fn push_again(session: &Session, jid: &str) {
+pub(crate) async fn push_again(cx: &Context, session: &Session, jid: &str) {
     let account = &session.account;
-    let _push_lock = account.roster_push_lock().await;
-    if let Some(profile) = account.loaded_profile() {
-        let item = cached_item(account, &profile.contacts(), jid);
-        send_to_session(session, item_push(&session.jid, item, PARTIAL_VERSION));
+    let pushed_version = account.roster_push_lock().await;
+    let Some(contacts) = account.loaded_profile().map(Profile::contacts) else {
+        return;
+    };
+    if is_behind_pushes(account, &contacts, *pushed_version) {
+        let gap = Gap::RosterItem(jid.to_owned());
+        cx.resync().gaps.add(&session.jid, account.id, [gap]);
+        return;
     }
+
+    let item = cached_item(account, &contacts, jid);
+    send_to_session(session, item_push(&session.jid, item, PARTIAL_VERSION));
+}
+
+/// Returns whether pushing an item from `contacts` could undo a newer push. The push ledger would not notice that.
+///
+/// A freshly loaded roster is behind only if the database has lost the pushed changes, which must then be undone.
+fn is_behind_pushes(account: &Account, contacts: &Contacts, pushed_version: Option<i64>) -> bool {
+    let is_reloaded = account
+        .loaded_profile()
+        .is_some_and(|profile| account.is_fresh() && profile.contacts().version() == contacts.version());
+    !is_reloaded && pushed_version.is_some_and(|version| version > contacts.version())
 }
 
 fn cached_item(account: &Account, contacts: &Contacts, jid: &str) -> Element {
@@ -275,6 +293,8 @@ async fn push_in_order(
             push_item(cx, account, Some(changed_item(account, &change)), version);
             *pushed_version = Some(version);
         }
+        // A failure leaves the cache marked as stale, which is all that `is_behind_pushes` needs.
+        let _ = account.sync_roster(cx.storage(), *pushed_version).await;
         return;
     }
     // Catching up failed. Leave `pushed_version` unchanged so that the next change retries.

@@ -86,6 +86,40 @@ async fn missed_block_is_enforced_and_pushed() {
 }
 
 #[tokio::test]
+async fn stale_cache_does_not_undo_roster_push() {
+    let cluster = ClusterHarness::open(2).await;
+    let mut phone = cluster.harness(2).online("juliet@localhost/phone").await;
+    let mut desk = cluster.harness(1).online("juliet@localhost/desk").await;
+    let rename = |name: &str| {
+        format!(
+            "<query xmlns='{}'><item jid='nurse@localhost' name='{name}'/></query>",
+            ns::ROSTER
+        )
+    };
+    set_during_partition(&cluster, &rename("first")).await;
+
+    // Node 2 reads the missed changes from the database, but cannot reload its cache.
+    let failing_reloads = async {
+        desk.sends(&format!("<iq type='set' id='set'>{}</iq>", rename("second")))
+            .await;
+        cluster.settle().await;
+        resync(&cluster, 2).await;
+        cluster.settle().await;
+    };
+    cluster.without_profiles(Box::pin(failing_reloads)).await;
+    resync(&cluster, 2).await;
+    cluster.settle().await;
+
+    let pushes = std::iter::from_fn(|| phone.next_stanza());
+    let mut names: Vec<String> = pushes
+        .filter_map(|push| Some(push.find("query", ns::ROSTER)?.to_element()))
+        .filter_map(|query| Some(query.elements().next()?.get("name").unwrap_or("(removed)").to_owned()))
+        .collect();
+    names.dedup();
+    assert_eq!(names, ["second"]);
+}
+
+#[tokio::test]
 async fn recreated_account_does_not_inherit_gaps() {
     let cluster = ClusterHarness::open(1).await;
     let cx = cluster.harness(1).router.context();
