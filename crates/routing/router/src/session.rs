@@ -11,7 +11,7 @@ use std::{
     net::SocketAddr,
     sync::{
         Arc, OnceLock,
-        atomic::{AtomicBool, AtomicI16, AtomicI64, AtomicU32, AtomicUsize, Ordering},
+        atomic::{AtomicBool, AtomicI16, AtomicI64, AtomicU32, AtomicU64, AtomicUsize, Ordering},
     },
     time::Duration,
 };
@@ -45,6 +45,8 @@ const PLAINTEXT_NETWORK_FLAG: &str = "plaintext network";
 pub struct Session {
     /// Uniquely identifies the session on this node, distinguishing successive sessions with the same full JID.
     pub generation: u64,
+    /// The generation of the session with which the account last came online on this node. Set by the session directory.
+    pub(crate) online_period: AtomicU64,
     /// Full JID.
     pub jid: Jid,
     /// The account that the session belongs to.
@@ -184,6 +186,7 @@ impl Session {
         let inbox = inbox.with_shared_budget(&account.inbox_bytes);
         Arc::new(Self {
             generation,
+            online_period: AtomicU64::new(generation),
             jid,
             account,
             prefetched: Mutex::default(),

@@ -97,6 +97,10 @@ impl SessionDirectory {
         if others.len() >= max {
             return Err(InsertError::TooManySessions);
         }
+        if let Some(other) = others.first() {
+            let period = other.online_period.load(Ordering::Relaxed);
+            session.online_period.store(period, Ordering::Relaxed);
+        }
         // Create the entry only after the checks, because any account with an entry counts as online.
         let account = session.account.jid.clone();
         shard.entry(account).or_default().push(session.clone());

@@ -104,7 +104,7 @@ async fn announce_locally(directed: &PeerDirectedPresence, cx: &Context, lost: &
             let (aware, unverified): (Vec<_>, Vec<_>) = viewers
                 .iter()
                 .cloned()
-                .partition(|viewer| cx.resync().presence.was_shown(&entry.jid, viewer.account.id));
+                .partition(|viewer| cx.resync().presence.was_shown(&entry.jid, viewer));
             notify(cx, entry, &aware);
             if !unverified.is_empty() {
                 unchecked.push((Arc::clone(entry), unverified));

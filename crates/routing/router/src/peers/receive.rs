@@ -478,7 +478,7 @@ async fn route_presence(cx: Context, node: u64, viewers: Sessions, stanza: Stanz
     let is_contact = presence::is_watching(account, from);
     match stanza.kind {
         Kind::Presence(PresenceType::Available) if is_contact => {
-            cx.resync().presence.on_available(&cx, node, from, account.id);
+            cx.resync().presence.on_available(&cx, node, from, first);
         }
         Kind::Presence(PresenceType::Unavailable) => cx.resync().presence.on_unavailable_from(node, from, account.id),
         _ => return,

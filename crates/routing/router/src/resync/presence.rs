@@ -4,9 +4,9 @@
 //! because a block, an unsubscription or a change to invisibility was never announced.
 
 use std::{
-    collections::{BTreeSet, HashMap, HashSet},
+    collections::{BTreeMap, HashMap, HashSet},
     mem::take,
-    sync::Arc,
+    sync::{Arc, atomic::Ordering},
     time::Duration,
 };
 
@@ -40,7 +40,13 @@ pub struct OwedPresence {
 #[derive(Default)]
 struct Shown {
     node: u64,
-    viewers: BTreeSet<i64>,
+    /// Each account's [online period](Session::online_period) at the time. An entry from an earlier period does not
+    /// count, because an offline account is not told that it has lost access.
+    viewers: BTreeMap<i64, u64>,
+}
+
+fn online_period(viewer: &Session) -> u64 {
+    viewer.online_period.load(Ordering::Relaxed)
 }
 
 /// A session that ended while this node was fenced.
@@ -52,24 +58,26 @@ struct Ended {
 }
 
 impl OwedPresence {
-    pub(crate) fn on_available(&self, cx: &Context, node: u64, session: &Jid, viewer: AccountId) {
+    pub(crate) fn on_available(&self, cx: &Context, node: u64, session: &Jid, viewer: &Session) {
         self.early.on_available(cx, node, session);
 
         let mut shown = self.shown.lock();
         let record = shown.entry(session.clone()).or_default();
         record.node = node;
-        if record.viewers.len() < MAX_VIEWERS {
-            record.viewers.insert(viewer.get());
+        let account = viewer.account.id.get();
+        if record.viewers.len() < MAX_VIEWERS || record.viewers.contains_key(&account) {
+            record.viewers.insert(account, online_period(viewer));
         }
     }
 
-    /// Returns whether `viewer` is known to have been sent available presence from the remote `session`.
+    /// Returns whether the account of `viewer` is known to have been sent available presence from the remote `session`
+    /// since it came online.
     #[must_use]
-    pub fn was_shown(&self, session: &Jid, viewer: AccountId) -> bool {
+    pub fn was_shown(&self, session: &Jid, viewer: &Session) -> bool {
         self.shown
             .lock()
             .get(session)
-            .is_some_and(|record| record.viewers.contains(&viewer.get()))
+            .is_some_and(|record| record.viewers.get(&viewer.account.id.get()) == Some(&online_period(viewer)))
     }
 
     /// Records that this node has told `viewer` that the remote `session` is unavailable.
@@ -101,17 +109,18 @@ impl OwedPresence {
     /// the announcement.
     pub(crate) fn recheck(&self, cx: &Context, is_affected: impl Fn(&Jid, u64) -> bool) {
         let remote_sessions = &cx.router.cluster_state().remote_sessions;
-        let mut by_viewer: HashMap<i64, Vec<Jid>> = HashMap::new();
+        let mut by_viewer: HashMap<(i64, u64), Vec<Jid>> = HashMap::new();
         for (session, record) in &*self.shown.lock() {
             if !is_affected(session, record.node) || remote_sessions.is_loss_pending(session) {
                 continue;
             }
-            for viewer in &record.viewers {
-                by_viewer.entry(*viewer).or_default().push(session.clone());
+            for (account, period) in &record.viewers {
+                by_viewer.entry((*account, *period)).or_default().push(session.clone());
             }
         }
         for viewer in cx.all_local_sessions() {
-            for session in by_viewer.get(&viewer.account.id.get()).into_iter().flatten() {
+            let key = (viewer.account.id.get(), online_period(&viewer));
+            for session in by_viewer.get(&key).into_iter().flatten() {
                 cx.resync()
                     .gaps
                     .add(&viewer.jid, viewer.account.id, presence_gaps(session));

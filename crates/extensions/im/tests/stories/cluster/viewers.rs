@@ -97,6 +97,31 @@ async fn lost_session_is_not_revealed_while_blocklist_is_unreadable() {
 }
 
 #[tokio::test]
+async fn lost_session_is_not_revealed_to_contact_who_lost_access_while_offline() {
+    for revocation in [BLOCK, REMOVE] {
+        let cluster = ClusterHarness::open(2).await;
+        let harness = cluster.harness(1);
+        harness.make_contacts("juliet@localhost", "romeo@localhost").await;
+        let juliet = harness.online("juliet@localhost/balcony").await;
+        let mut romeo = cluster.harness(2).online(ROMEO).await;
+        cluster.settle().await;
+        juliet.leaves().await;
+        cluster.settle().await;
+
+        romeo.sends(revocation).await;
+        cluster.settle().await;
+        let mut juliet = harness.online("juliet@localhost/balcony").await;
+        cluster.settle().await;
+        juliet.skips();
+
+        cluster.kill(2).await;
+        cluster.settle().await;
+        resync(&cluster, 1).await;
+        assert_eq!(take_unavailable(&mut juliet), 0, "{revocation}");
+    }
+}
+
+#[tokio::test]
 async fn late_revocation_hides_session_that_is_no_longer_visible() {
     for change in [INVISIBLE, UNAVAILABLE] {
         let (cluster, mut romeo, mut juliet) = with_delayed_revocation(BLOCK).await;
