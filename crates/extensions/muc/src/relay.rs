@@ -488,8 +488,8 @@ impl Relay {
     }
 
     fn on_nodes_changed(&mut self) {
-        let has_new_id = self.cx.node() != self.reported_node;
-        self.reported_node = self.cx.node();
+        let node = self.cx.node();
+        let has_new_id = std::mem::replace(&mut self.reported_node, node) != node;
         match &self.owner {
             Owner::Local(_) => {
                 self.notify_room(RoomEvent::NodesChanged);
