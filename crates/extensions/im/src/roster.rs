@@ -136,6 +136,8 @@ async fn get(request: &Request, session: &Session) -> IqResult {
     let roster = request.cx.storage().roster();
     let fingerprint = account.shared_roster_fingerprint();
     let cached = cached_roster(&request.cx, session, is_first_request).await;
+    // The changes that the cache lacks have been pushed already, so this session would never get them.
+    let cached = cached.filter(|contacts| !push_order::is_behind_pushes(account, contacts, *pushed_version));
     let changes_since = async |version| match &cached {
         Some(contacts) if contacts.version() == version => Ok(RosterDelta::Changes(Vec::new())),
         Some(_) if request.cx.storage().is_unavailable() => Ok(RosterDelta::Full),

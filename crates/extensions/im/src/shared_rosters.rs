@@ -11,7 +11,7 @@ use std::{
 
 use protocol::{Element, Jid, StreamCondition, StreamError, ns};
 use router::{
-    Account, AffectedContacts, Contact, Context, Feature, IqPayload, IqResult, IqTarget, Request, Session,
+    Account, AffectedContacts, Contact, Context, Feature, Gap, IqPayload, IqResult, IqTarget, Request, Session,
     SharedGroupChange, async_trait,
 };
 
@@ -19,7 +19,7 @@ use crate::{
     contact::{
         State,
         audience::{PRESENCE_FEATURE, probe, send_to_session, unavailable},
-        push,
+        push, push_order,
     },
     errors,
 };
@@ -83,7 +83,7 @@ async fn announce_change(cx: &Context, change: &SharedGroupChange) {
         if let Err(error) = account.account.profile(cx.storage()).await {
             tracing::warn!(target: "roster", %error, "failed to update roster after a group change");
         }
-        account.push(change, *pushed_version);
+        account.push(cx, change, *pushed_version);
         drop(pushed_version);
         // Avoid starving other tasks.
         tokio::task::yield_now().await;
@@ -115,7 +115,7 @@ struct PresenceChanges {
 impl AffectedAccount<'_> {
     /// Sends roster pushes to interested sessions (RFC 6121 §2.1.6). `pushed_version` is the last version pushed for the
     /// personal roster.
-    fn push(&self, change: &SharedGroupChange, pushed_version: Option<i64>) {
+    fn push(&self, cx: &Context, change: &SharedGroupChange, pushed_version: Option<i64>) {
         let Some(profile) = self.account.loaded_profile() else {
             return;
         };
@@ -139,6 +139,7 @@ impl AffectedAccount<'_> {
             })
             .collect();
 
+        let is_behind = push_order::is_behind_pushes(&self.account, &contacts, pushed_version);
         let personal_version = pushed_version.unwrap_or_else(|| contacts.version());
         let version = push::format_version(personal_version, change.after.fingerprint(&self.account.jid));
         for session in self.sessions.iter().filter(|session| session.is_interested()) {
@@ -147,6 +148,12 @@ impl AffectedAccount<'_> {
                     StreamCondition::Reset,
                     "too many roster changes; log in again to reload the roster",
                 ));
+                continue;
+            }
+            if is_behind {
+                let jids = items.iter().filter_map(|item| item.get("jid"));
+                let gaps = jids.map(|jid| Gap::RosterItem(jid.to_owned()));
+                cx.resync().gaps.add(&session.jid, self.account.id, gaps);
                 continue;
             }
             for (position, item) in items.iter().enumerate() {

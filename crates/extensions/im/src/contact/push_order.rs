@@ -228,7 +228,7 @@ pub(crate) async fn push_again(cx: &Context, session: &Session, jid: &str) {
 /// Returns whether pushing an item from `contacts` could undo a newer push. The push ledger would not notice that.
 ///
 /// A freshly loaded roster is behind only if the database has lost the pushed changes, which must then be undone.
-fn is_behind_pushes(account: &Account, contacts: &Contacts, pushed_version: Option<i64>) -> bool {
+pub(crate) fn is_behind_pushes(account: &Account, contacts: &Contacts, pushed_version: Option<i64>) -> bool {
     let is_reloaded = account
         .loaded_profile()
         .is_some_and(|profile| account.is_fresh() && profile.contacts().version() == contacts.version());
