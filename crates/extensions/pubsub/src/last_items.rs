@@ -5,6 +5,7 @@
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
+use jiff::Timestamp;
 use protocol::{
     Jid, Kind, PresenceType, Stanza, ns,
     xep::{
@@ -386,6 +387,7 @@ async fn load(engine: &Arc<Engine>, cx: &Context, owners: LastItemOwners<'_>, cl
         owners,
         names: client.names,
         service_config_filter: LastItem::OnSubscriptionAndPresence.as_str(),
+        published_since: client.since.and_then(|since| Timestamp::from_second(since).ok()),
     };
     let found = match cx.storage().pubsub().last_items(&query).await {
         Ok(found) => found,
@@ -548,9 +550,6 @@ fn select_item(
     let is_interested = owner.local().is_some() && client.names.iter().any(|name| name == node.name());
     let should_send = node.config.delivers_notifications
         && node.config.last_item == LastItem::OnSubscriptionAndPresence
-        && client
-            .since
-            .is_none_or(|since| last.item.published_at.as_second() >= since)
         && (has_subscribed || is_interested)
         && node.entity(bare_jid).check(Action::Read, &node.config, &roster).is_ok();
 

@@ -24,6 +24,7 @@ on_every_database!(
     affiliations_and_subscriptions_are_per_node,
     collection_lists_children_and_deleting_it_keeps_them,
     last_items_come_from_own_account_and_subscriptions,
+    last_items_can_be_limited_to_recent_ones,
     last_items_lookup_spans_multiple_query_batches,
     last_items_are_hidden_from_blocked_readers,
     large_last_items_omit_payload,
@@ -368,6 +369,7 @@ fn last_items_query<'a>(owners: LastItemOwners<'a>, names: &'a [String]) -> Last
         owners,
         names,
         service_config_filter: "often",
+        published_since: None,
     }
 }
 
@@ -387,6 +389,22 @@ fn pairs(expected: &[(&str, &str)]) -> Vec<(String, String)> {
         .iter()
         .map(|(owner, id)| ((*owner).to_owned(), (*id).to_owned()))
         .collect()
+}
+
+async fn last_items_can_be_limited_to_recent_ones(fx: Fixture) {
+    let account = fx.account("juliet").await;
+    let juliet = account_owner(account, JULIET);
+    let node = create(&fx, &juliet, "mood").await;
+    publish(&fx, &juliet, &node, "happy", None).await;
+
+    let names = ["mood".to_owned()];
+    let pubsub = fx.storage.pubsub();
+    let mut query = last_items_query(LastItemOwners::VisibleTo(account, &[]), &names);
+    let published_at = pubsub.last_items(&query).await.unwrap()[0].item.published_at;
+    for (since, count) in [(published_at, 1), (published_at + Duration::from_micros(1), 0)] {
+        query.published_since = Some(since);
+        assert_eq!(pubsub.last_items(&query).await.unwrap().len(), count, "{since}");
+    }
 }
 
 async fn last_items_come_from_own_account_and_subscriptions(fx: Fixture) {

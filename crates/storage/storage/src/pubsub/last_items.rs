@@ -4,6 +4,8 @@
 //! declared an interest in, such as its contacts' avatars (XEP-0163). This module finds those items for many nodes per
 //! query, along with the data needed for access checks.
 
+use jiff::Timestamp;
+
 use super::{NodeRelation, Pubsub, PubsubItem, PubsubNode, items, node};
 use crate::db::{Row, Sql, Value};
 use crate::{AccountGroupId, AccountId, RosterItem, StorageError, roster_row};
@@ -33,6 +35,8 @@ pub struct LastItemsQuery<'a> {
     /// Prefilter for nodes on a PubSub service: they are included only if their serialized configuration contains this
     /// string. The caller passes the option value that means "send the last item on presence".
     pub service_config_filter: &'a str,
+    /// Skips the nodes whose last item is older than this.
+    pub published_since: Option<Timestamp>,
 }
 
 /// Owners whose last items are read.
@@ -152,7 +156,7 @@ macro_rules! select {
                 "i",
                 "i.account_id = n.account_id AND i.jid = ? AND i.removed = 0"
             ),
-            " WHERE (item.expires_at IS NULL OR item.expires_at > ?) \
+            " WHERE item.published_at >= ? AND (item.expires_at IS NULL OR item.expires_at > ?) \
              AND (SELECT 1 FROM blocked b WHERE b.account_id = n.account_id AND b.jid IN (?, ?, ?) LIMIT 1) IS NULL \
              ORDER BY due.is_foreign, due.id LIMIT ?"
         )
@@ -201,13 +205,14 @@ impl Pubsub {
                         Value::from(name.as_str())
                     }));
                 }
-                let rest: [Value<'_>; 11] = [
+                let rest: [Value<'_>; 12] = [
                     query.jid.into(),
                     query.jid.into(),
                     query.jid.into(),
                     query.full_jid.into(),
                     pattern.as_str().into(),
                     query.jid.into(),
+                    query.published_since.unwrap_or(Timestamp::MIN).into(),
                     now.into(),
                     query.jid.into(),
                     query.full_jid.into(),
