@@ -11,8 +11,10 @@ use std::time::{Duration, Instant};
 
 /// Hidden subcommand through which [`command`] launches child processes.
 pub const EXEC_SUBCOMMAND: &str = "under";
-/// Startup and shutdown timeout. A process that takes longer to shut down is killed.
-const TIMEOUT: Duration = Duration::from_secs(20);
+/// Generous, because a node may start while a reconnect storm saturates the machine.
+const START_TIMEOUT: Duration = Duration::from_secs(120);
+/// A process that takes longer to shut down is killed.
+const STOP_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A child process that is terminated on drop.
 #[derive(Debug)]
@@ -63,7 +65,7 @@ impl Child {
 
     /// Sends SIGTERM and waits for the process to exit. Kills it if that takes too long.
     pub fn stop(&mut self) {
-        let deadline = Instant::now() + TIMEOUT;
+        let deadline = Instant::now() + STOP_TIMEOUT;
         self.terminate();
         while matches!(self.process.try_wait(), Ok(None)) && Instant::now() < deadline {
             std::thread::sleep(Duration::from_millis(5));
@@ -75,7 +77,7 @@ impl Child {
 
     /// Polls until `ready` returns `true`. Fails on timeout or if the process exits first.
     pub fn wait_until(&mut self, ready: impl FnMut() -> bool) -> anyhow::Result<()> {
-        self.wait_within(TIMEOUT, ready)
+        self.wait_within(START_TIMEOUT, ready)
     }
 
     /// Like [`Self::wait_until`], with an explicit timeout.

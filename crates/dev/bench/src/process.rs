@@ -4,6 +4,9 @@ use anyhow::Context as _;
 use nix::time::{ClockId, clock_gettime};
 use std::time::Duration;
 
+/// Name of the threads of a node's cluster runtime.
+const CONSENSUS_THREAD: &str = "cluster";
+
 /// The processes that make up the server under test.
 #[derive(Clone, Debug, Default)]
 pub struct ServerProcesses {
@@ -24,6 +27,12 @@ impl ServerProcesses {
     /// Returns the CPU time of each process, in the order of `pids`.
     pub fn cpu_per_process(&self) -> anyhow::Result<Vec<Duration>> {
         self.pids.iter().map(|pid| cpu(*pid)).collect()
+    }
+
+    /// Returns the CPU time of the threads that run Raft, the replicated cache and the leases. It excludes the ordered
+    /// streams between nodes, which the main runtime handles.
+    pub fn consensus_cpu(&self) -> anyhow::Result<Option<Duration>> {
+        self.sum(|pid| thread_cpu(pid, CONSENSUS_THREAD))
     }
 
     /// Returns the CPU time of all database processes, including those that have exited.
@@ -106,6 +115,22 @@ fn cpu(_pid: i32) -> anyhow::Result<Duration> {
     anyhow::bail!("measuring other processes requires Linux")
 }
 
+/// Returns the CPU time of a process's live threads that have this name.
+fn thread_cpu(pid: i32, name: &str) -> anyhow::Result<Duration> {
+    let mut total = Duration::ZERO;
+    for thread in std::fs::read_dir(format!("/proc/{pid}/task"))? {
+        let path = thread?.path();
+        // A thread may exit before we read its files.
+        let read = |file: &str| std::fs::read_to_string(path.join(file)).unwrap_or_default();
+        if read("comm").trim_end() == name
+            && let Some(nanos) = read("schedstat").split_whitespace().next()
+        {
+            total += Duration::from_nanos(nanos.parse()?);
+        }
+    }
+    Ok(total)
+}
+
 /// Returns the CPU time used by this process.
 pub fn own_cpu() -> anyhow::Result<Duration> {
     Ok(clock_gettime(ClockId::CLOCK_PROCESS_CPUTIME_ID)?.into())
@@ -152,6 +177,18 @@ mod tests {
         let resident = server.resident_bytes().expect("own status").expect("one process");
         assert!(resident > 100_000);
         assert!(server.peak_resident_bytes().expect("own status") >= Some(resident));
+    }
+
+    #[test]
+    fn thread_cpu_counts_only_threads_with_the_name() {
+        let own = i32::try_from(std::process::id()).expect("PID should fit in an i32");
+        let spin = move || {
+            while thread_cpu(own, "spinner").expect("own threads").is_zero() {}
+            thread_cpu(own, "no such thread").expect("own threads")
+        };
+        let thread = std::thread::Builder::new().name("spinner".to_owned()).spawn(spin);
+        let others = thread.expect("thread should start").join();
+        assert_eq!(others.expect("thread should not panic"), Duration::ZERO);
     }
 
     #[test]

@@ -25,6 +25,8 @@ pub struct Report {
     pub cpu: Option<Duration>,
     /// CPU time used by the busiest server process.
     pub busiest_cpu: Option<Duration>,
+    /// The part of `cpu` that Raft, the replicated cache and the leases used.
+    pub consensus_cpu: Option<Duration>,
     /// CPU time used by the database.
     pub database_cpu: Option<Duration>,
     /// Server thread wake-ups.

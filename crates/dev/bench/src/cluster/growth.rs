@@ -66,6 +66,9 @@ struct Workload {
 const DATABASE_CPU: Metric = ("same workload: database", |report| {
     report.micros_per_op(report.database_cpu)
 });
+const CONSENSUS_CPU: Metric = ("same workload: share of Raft and the session directory", |report| {
+    report.micros_per_op(report.consensus_cpu)
+});
 const BUSIEST_NODE_CPU: Metric = ("same workload: busiest node", |report| {
     report.micros_per_op(report.busiest_cpu)
 });
@@ -180,6 +183,7 @@ impl GrowthArgs {
                         "login (SCRAM, roster, presence; no TLS; no contacts): nodes",
                         Report::cpu_per_op,
                     ),
+                    CONSENSUS_CPU,
                     DATABASE_CPU,
                     BUSIEST_NODE_CPU,
                 ],

@@ -1,7 +1,7 @@
 //! `bench scale`: the reference workload's clients on a large cluster, through a crash and a rolling restart.
 //!
 //! 1. All sessions log in, with one load generator process per node.
-//! 2. They chat at a fixed rate, as they do in every later phase.
+//! 2. They idle, and then chat at a fixed rate, as they do in every later phase.
 //! 3. The leader is killed, and its clients reconnect to the other nodes.
 //! 4. The leader's node is started again. The others restart one by one, and the clients of each move to the node that
 //!    was restarted before it.
@@ -21,6 +21,7 @@ use crate::postgres::Postgres;
 use crate::process::ServerProcesses;
 use crate::reference::server::{DATABASE, HearthOptions};
 use crate::reference::table::{number, write_row};
+use crate::report::Report;
 use crate::scenario::meter::Meter;
 use crate::scram::client::KeyCache;
 use crate::workload::{self, Contacts, Population};
@@ -37,6 +38,8 @@ use std::time::{Duration, Instant};
 const NODE_DESCRIPTORS: usize = 500;
 /// How long traffic runs before a fault, so that the fault meets messages in flight.
 const LEAD_TIME: Duration = Duration::from_secs(1);
+/// Time for the writes that a login defers.
+const SETTLE_TIME: Duration = Duration::from_secs(3);
 
 /// Arguments for `bench scale`.
 #[derive(Debug, clap::Args)]
@@ -56,7 +59,7 @@ pub struct ScaleArgs {
     /// Room messages per second.
     #[arg(long, default_value_t = 25)]
     room_rate: u32,
-    /// Seconds of traffic without faults.
+    /// Duration of the idle phase and of the traffic without faults, in seconds.
     #[arg(long, default_value_t = 30)]
     seconds: u64,
     /// Maximum number of concurrent logins per load generator.
@@ -102,7 +105,8 @@ impl ScaleArgs {
             ..nodes.processes()
         };
         let mut generators = self.log_in(&addresses, &processes).context("login")?;
-        self.hold(&mut generators).context("steady traffic")?;
+        self.idle(&mut generators, &processes).context("idle")?;
+        self.hold(&mut generators, &processes).context("steady traffic")?;
 
         let leader = nodes.leader()?;
         self.kill(leader, &mut nodes, &mut generators)
@@ -140,6 +144,7 @@ impl ScaleArgs {
         let kilobytes = memory.map(|(after, before)| after.saturating_sub(before) as f64 / 1000.0);
         for (label, total) in [
             ("  server CPU ms each", usage.cpu.map(millis)),
+            ("    of which Raft and directory", usage.consensus_cpu.map(millis)),
             ("  database CPU ms each", usage.database_cpu.map(millis)),
             ("  memory KB each", kilobytes),
         ] {
@@ -150,11 +155,22 @@ impl ScaleArgs {
         Ok(generators)
     }
 
-    fn hold(&self, generators: &mut [Generator]) -> anyhow::Result<()> {
-        let mut phase = self.start_traffic(generators)?;
+    fn idle(&self, generators: &mut [Generator], processes: &ServerProcesses) -> anyhow::Result<()> {
+        let mut phase = Phase::new(generators);
+        phase.run_for(SETTLE_TIME)?;
+        let meter = Meter::start(processes)?;
         phase.run_for(Duration::from_secs(self.seconds))?;
+        print!("idle\n{}", render_load(&meter.stop()?));
+        Ok(())
+    }
+
+    fn hold(&self, generators: &mut [Generator], processes: &ServerProcesses) -> anyhow::Result<()> {
+        let mut phase = self.start_traffic(generators)?;
+        let meter = Meter::start(processes)?;
+        phase.run_for(Duration::from_secs(self.seconds))?;
+        let usage = meter.stop()?;
         phase.drain()?;
-        print!("{}", phase.render("steady traffic", None));
+        print!("{}{}", phase.render("steady traffic", None), render_load(&usage));
         Ok(())
     }
 
@@ -215,6 +231,19 @@ impl ScaleArgs {
         phase.run_for(LEAD_TIME)?;
         Ok(phase)
     }
+}
+
+/// Renders how busy the nodes and the database were.
+fn render_load(usage: &Report) -> String {
+    let mut text = String::new();
+    for (label, cpu) in [
+        ("  server % of one core", usage.cpu),
+        ("  database % of one core", usage.database_cpu),
+    ] {
+        let percent = cpu.map(|cpu| 100.0 * cpu.div_duration_f64(usage.elapsed));
+        write_row(&mut text, label, [number(percent)].into_iter());
+    }
+    text
 }
 
 fn population(sessions: usize) -> anyhow::Result<Population> {

@@ -7,6 +7,7 @@ use anyhow::{bail, ensure};
 use std::time::{Duration, Instant};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(30);
 /// Number of notes to keep. Later problems are usually consequences of the first.
 const MAX_NOTES: usize = 5;
 
@@ -94,6 +95,7 @@ impl<'a> Phase<'a> {
     fn wait_for_zero(&mut self, problem: &str, remaining: impl Fn(&Self) -> usize) -> anyhow::Result<()> {
         let mut watchdog = Watchdog::new();
         let mut lowest = usize::MAX;
+        let mut printed_at = Instant::now();
         loop {
             self.broadcast(&Command::Report)?;
             let count = remaining(self);
@@ -101,6 +103,10 @@ impl<'a> Phase<'a> {
                 return Ok(());
             }
 
+            if printed_at.elapsed() >= PROGRESS_INTERVAL {
+                printed_at = Instant::now();
+                eprintln!("still waiting: {count} {problem}");
+            }
             lowest = lowest.min(count);
             if watchdog.is_stalled(lowest as u64) {
                 self.broadcast(&Command::Diagnose)?;

@@ -125,7 +125,7 @@ fn growth_reports_all_metrics_for_each_size() {
         "20",
     ]);
     let rows: Vec<_> = table.lines().filter(|line| line.starts_with("| ")).skip(1).collect();
-    assert_eq!(rows.len(), 11, "{table}");
+    assert_eq!(rows.len(), 12, "{table}");
     for row in rows {
         let numbers = row.split('|').filter(|cell| cell.trim().parse::<f64>().is_ok());
         assert_eq!(numbers.count(), 2, "{row}");
