@@ -6,7 +6,7 @@ use std::sync::{
 };
 use std::time::Duration;
 
-use base::rpc::RpcError;
+use base::rpc::{Batching, RpcError};
 use bytes::Bytes;
 use futures_util::future::join_all;
 use parking_lot::Mutex;
@@ -161,11 +161,19 @@ impl Membership {
     /// Hands the message back if it is too long, or if either node's incarnation has ended or is about to end because
     /// the stream has overflowed.
     pub fn send(&self, node: NodeId, message: Bytes) -> Result<Duration, Bytes> {
+        self.send_batched(node, message, Batching::None)
+    }
+
+    /// Like [`Self::send`], but lets the message or its ack wait for other traffic.
+    ///
+    /// # Errors
+    /// See [`Self::send`].
+    pub fn send_batched(&self, node: NodeId, message: Bytes, batching: Batching) -> Result<Duration, Bytes> {
         use crate::link::SendError::{Full, TooLong, UnknownPeer};
         if self.has_ended() {
             return Err(message);
         }
-        match self.links.send(node, message) {
+        match self.links.send_batched(node, message, batching) {
             Ok(pause) => Ok(pause),
             Err(Full(message)) => {
                 base::metrics::CLUSTER_MESSAGES_REJECTED.increment();

@@ -6,6 +6,7 @@
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use tokio::io::{AsyncWrite, AsyncWriteExt};
@@ -22,6 +23,8 @@ use crate::Group;
 
 /// Frames are coalesced into a single write until it reaches this size.
 const WRITE_BATCH_BYTES: usize = 64 * 1024;
+/// How long a message with [`base::rpc::Batching::WriteAndAck`] waits for another one.
+const MAX_WRITE_DELAY: Duration = Duration::from_millis(20);
 
 /// State shared by a connection's read and write loops.
 struct ConnectionIo<'a> {
@@ -227,12 +230,10 @@ impl ConnectionIo<'_> {
             match header {
                 Header::Ping { .. } => {}
                 Header::Data { number } => {
-                    if self.core.group() != self.admitted.group {
-                        return Err(invalid_data("group has changed"));
-                    }
-                    let result = peer.receive(number, body).await;
-                    result.map_err(|_| invalid_data("gap in message sequence"))?;
+                    peer.ack_requested_for.fetch_max(number, Ordering::Relaxed);
+                    self.receive(number, body).await?;
                 }
+                Header::DataWithLazyAck { number } => self.receive(number, body).await?,
                 Header::Ack { number } => {
                     if !peer.window.lock().ack(number) {
                         return Err(invalid_data("ack for a message that was never sent"));
@@ -241,6 +242,14 @@ impl ConnectionIo<'_> {
                 _ => return Err(invalid_data("unexpected frame on a data connection")),
             }
         }
+    }
+
+    async fn receive(&self, number: u64, body: Bytes) -> io::Result<()> {
+        if self.core.group() != self.admitted.group {
+            return Err(invalid_data("group has changed"));
+        }
+        let result = self.admitted.peer.receive(number, body).await;
+        result.map_err(|_| invalid_data("gap in message sequence"))
     }
 
     async fn write_data(&self, mut writer: Writer) -> io::Result<()> {
@@ -254,6 +263,9 @@ impl ConnectionIo<'_> {
             tokio::select! {
                 _ = ticks.tick() => put_frame(&mut out, self.version, &self.ping(), &[]),
                 () = peer.writable.notified() => {}
+                () = peer.writable_soon.notified() => {
+                    let _ = timeout(MAX_WRITE_DELAY, peer.writable.notified()).await;
+                }
             }
             loop {
                 acked = self.put_ack(&mut out, acked);
@@ -284,8 +296,16 @@ impl ConnectionIo<'_> {
     /// Appends queued messages to `out`. Returns `false` if this connection has been replaced.
     fn put_messages(&self, out: &mut BytesMut) -> bool {
         while out.len() < WRITE_BATCH_BYTES {
-            match self.admitted.peer.window.lock().next_to_send(self.admitted.connection) {
-                Ok(Some((number, message))) => put_frame(out, self.version, &Header::Data { number }, &message),
+            let mut window = self.admitted.peer.window.lock();
+            match window.next_to_send(self.admitted.connection) {
+                Ok(Some((number, message))) => {
+                    let header = if window.needs_prompt_ack(number) {
+                        Header::Data { number }
+                    } else {
+                        Header::DataWithLazyAck { number }
+                    };
+                    put_frame(out, self.version, &header, &message);
+                }
                 Ok(None) => return true,
                 Err(_) => return false,
             }

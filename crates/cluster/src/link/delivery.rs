@@ -20,8 +20,8 @@ use super::peer::{InboundMessage, Peer};
 /// Number of handled but unacknowledged messages that triggers an ack. Acks are not urgent, since they only let the
 /// peer free its buffer, so they are batched and piggybacked on other writes.
 const ACK_THRESHOLD: u64 = 64;
-/// Maximum ack delay. Kept short to limit duplicates: if this process dies, the peer reroutes every unacknowledged
-/// message, even those that were already handled.
+/// Maximum delay of a prompt ack. Kept short to limit duplicates: if this process dies, the peer reroutes every
+/// unacknowledged message, even those that were already handled.
 const ACK_DELAY: Duration = Duration::from_millis(10);
 /// Time that the handler has to finish once the stream has ended. Recovery waits for the handler, which may in turn be
 /// waiting for the recovery or for the database.
@@ -90,7 +90,7 @@ impl Delivery {
 
             self.core.receiver.on_data(peer.node, body).await;
             peer.last_handled.store(number, Ordering::Release);
-            if !is_armed {
+            if !is_armed && number <= peer.ack_requested_for.load(Ordering::Relaxed) {
                 is_armed = true;
                 ack_timer.as_mut().reset(Instant::now() + ACK_DELAY);
             }

@@ -49,6 +49,8 @@ pub(crate) enum Header {
     Data { number: u64 },
     /// Cumulative ack: all messages up to and including this number have been handled.
     Ack { number: u64 },
+    /// Like `Data`, but its ack may wait until the recipient has something else to send.
+    DataWithLazyAck { number: u64 },
 }
 
 /// Result of a request.

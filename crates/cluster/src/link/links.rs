@@ -14,6 +14,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use base::rpc::Batching;
 use bytes::Bytes;
 use tokio::runtime::Handle;
 use tokio::time::Instant;
@@ -262,6 +263,14 @@ impl Links {
     /// Hands the message back in a [`SendError`] if the peer is unknown, its stream has overflowed or the message is
     /// too long.
     pub fn send(&self, to: NodeId, message: Bytes) -> Result<Duration, SendError> {
+        self.send_batched(to, message, Batching::None)
+    }
+
+    /// Like [`Self::send`], but lets the message or its ack wait for other traffic.
+    ///
+    /// # Errors
+    /// See [`Self::send`].
+    pub fn send_batched(&self, to: NodeId, message: Bytes, batching: Batching) -> Result<Duration, SendError> {
         if message.len() > MAX_BODY_BYTES {
             return Err(SendError::TooLong(message));
         }
@@ -272,6 +281,9 @@ impl Links {
         let mut window = peer.window.lock();
         let had_overflowed = window.has_overflowed();
         let result = window.push(message);
+        if batching == Batching::None {
+            window.request_ack();
+        }
         if window.has_overflowed() && !had_overflowed {
             tracing::error!(target: "cluster", node = %to, "send queue overflowed; the stalled node will rejoin the cluster");
         }
@@ -284,7 +296,10 @@ impl Links {
                 SendError::Full(message)
             }
         })?;
-        peer.writable.notify_one();
+        match batching {
+            Batching::None | Batching::Ack => peer.writable.notify_one(),
+            Batching::WriteAndAck => peer.writable_soon.notify_one(),
+        }
         Ok(pause)
     }
 

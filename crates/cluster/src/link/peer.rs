@@ -47,6 +47,10 @@ pub(crate) struct Peer {
     pub(crate) window: Mutex<Window>,
     /// Wakes the data connection's writer when a message or an ack is ready to send.
     pub(crate) writable: Arc<Notify>,
+    /// Tells the writer of a message that may wait for others.
+    pub(crate) writable_soon: Notify,
+    /// Sequence number of the last inbound message that needs a prompt ack.
+    pub(crate) ack_requested_for: AtomicU64,
     /// Sequence number of the last inbound message that the handler has completed.
     pub(crate) last_handled: Arc<AtomicU64>,
     /// Sequence number in the last ack sent. Each new connection repeats the ack in case it was lost.
@@ -87,6 +91,8 @@ impl Peer {
             addresses: Mutex::default(),
             window: Mutex::default(),
             writable: Arc::default(),
+            writable_soon: Notify::new(),
+            ack_requested_for: AtomicU64::new(0),
             last_handled: Arc::default(),
             last_acked: AtomicU64::new(0),
             call_permits: Arc::new(Semaphore::new(MAX_CONCURRENT_CALLS)),

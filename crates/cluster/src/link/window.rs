@@ -35,6 +35,8 @@ pub(crate) struct Window {
     last_acked: u64,
     /// Sequence number of the last message passed to the current connection.
     last_sent: u64,
+    /// Sequence number of the last message that needs a prompt ack.
+    ack_requested_for: u64,
     /// ID of the connection that currently carries the stream.
     connection: Option<u64>,
     /// Set once the window has been drained and accepts no more messages.
@@ -57,6 +59,15 @@ impl Window {
         self.bytes += message.len();
         self.messages.push_back(message);
         Ok(self.backpressure_delay())
+    }
+
+    /// Asks for a prompt ack of the messages queued so far.
+    pub(crate) fn request_ack(&mut self) {
+        self.ack_requested_for = self.last_acked + self.messages.len() as u64;
+    }
+
+    pub(crate) fn needs_prompt_ack(&self, number: u64) -> bool {
+        number <= self.ack_requested_for
     }
 
     pub(crate) fn has_overflowed(&self) -> bool {

@@ -87,7 +87,7 @@ pub struct LinkInfo {
     pub bytes_in: u64,
     /// Bytes sent since the link was opened.
     pub bytes_out: u64,
-    /// Number of sent messages that the peer has not yet processed.
+    /// Number of sent messages that the peer has not yet acknowledged.
     pub unhandled: u64,
 }
 

@@ -1,15 +1,18 @@
 //! Tests that the ordered stream delivers every message exactly once and in order.
 
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
+use base::rpc::Batching;
 use bytes::Bytes;
-use cluster::link::{LinkEvent, MAX_PAUSE, Purpose, SendError};
+use cluster::link::{LinkEvent, LinkSettings, MAX_PAUSE, Purpose, SendError};
 use cluster::{Group, NodeId};
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::Semaphore;
+use tokio::time::sleep;
 
 use crate::links::proxy::Proxy;
-use crate::links::support::{ECHO, GROUP, Node, TestGroup, deadline, introduce, number, pair, with_timeout};
+use crate::links::support::{ECHO, GROUP, Node, TestGroup, deadline, introduce, number, pair, settings, with_timeout};
 
 const CUTS: usize = 200;
 
@@ -83,6 +86,66 @@ async fn stalled_peer_fills_window_without_blocking_other_traffic() {
     one.received.until(|received| received.data_count() == 1).await;
     two.received.data_permits.add_permits(1000);
     two.received.until(|received| received.data_count() == 33).await;
+}
+
+#[tokio::test]
+async fn batched_message_is_delivered_without_other_traffic_but_not_acknowledged() {
+    for batching in [Batching::Ack, Batching::WriteAndAck] {
+        let (one, two) = pair_without_keepalives(&TestGroup::new()).await;
+        one.links.send_batched(NodeId(2), number(1), batching).unwrap();
+        two.received.until(|received| received.data_count() == 3).await;
+
+        // Far longer than a prompt ack takes.
+        sleep(Duration::from_millis(200)).await;
+        assert_eq!(one.links.remove_peer(NodeId(2)), [number(1)], "{batching:?}");
+    }
+}
+
+#[tokio::test]
+async fn batched_message_is_acknowledged_with_traffic_in_either_direction() {
+    for is_reply in [false, true] {
+        let (one, two) = pair_without_keepalives(&TestGroup::new()).await;
+        one.links
+            .send_batched(NodeId(2), number(1), Batching::WriteAndAck)
+            .unwrap();
+        two.received.until(|received| received.data_count() == 3).await;
+
+        if is_reply {
+            two.links.send(NodeId(1), number(2)).unwrap();
+        } else {
+            one.links.send(NodeId(2), number(2)).unwrap();
+        }
+        until_acknowledged(&one).await;
+    }
+}
+
+/// Connects two nodes that write nothing unprompted, and passes two messages from the first to the second.
+async fn pair_without_keepalives(group: &TestGroup) -> (Node, Node) {
+    let settings = LinkSettings {
+        ping_interval: Duration::from_hours(1),
+        idle_timeout: Duration::from_hours(2),
+        ..settings()
+    };
+    let one = group.node_with(group.identity(1), settings.clone());
+    let two = group.node_with(group.identity(2), settings);
+
+    // If both dialed, the surviving connection could open late, and its first keepalive would carry an ack.
+    one.set_peers(&[(2, two.address())]);
+    // The first keepalive may ack the first message and leave the ack timer running. The second message uses that up.
+    for _ in 0..2 {
+        one.links.send(NodeId(2), number(0)).unwrap();
+        until_acknowledged(&one).await;
+    }
+    (one, two)
+}
+
+async fn until_acknowledged(sender: &Node) {
+    with_timeout(async {
+        while sender.links.stats()[0].unacked_messages > 0 {
+            sleep(Duration::from_millis(1)).await;
+        }
+    })
+    .await;
 }
 
 #[tokio::test]

@@ -66,7 +66,7 @@ mod undelivered;
 
 use std::{sync::Arc, time::Duration};
 
-use base::rpc::{Request, RpcError};
+use base::rpc::{Batching, Request, RpcError};
 use bytes::Bytes;
 use protocol::Jid;
 
@@ -138,6 +138,14 @@ pub trait Peers: Send + Sync + 'static {
     /// Returns the frame if the peer is dead or too far behind. If delivery fails later, the frame is returned through
     /// [`crate::Router::on_undelivered`].
     fn send(&self, node: u64, frame: Bytes) -> Result<Duration, Bytes>;
+
+    /// Like [`Peers::send`], but lets the frame or its ack wait for other traffic.
+    ///
+    /// # Errors
+    /// See [`Peers::send`].
+    fn send_batched(&self, node: u64, frame: Bytes, _batching: Batching) -> Result<Duration, Bytes> {
+        self.send(node, frame)
+    }
 
     /// Sends an encoded request to `nodes` and returns one result per node. This is the transport for [`base::rpc`].
     fn call_raw(

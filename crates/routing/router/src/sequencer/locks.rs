@@ -8,7 +8,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use base::hash::RandomState;
+use base::{hash::RandomState, rpc::Batching};
 use protocol::Jid;
 use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
@@ -42,6 +42,20 @@ pub(crate) enum LockMessage {
     Acquired { has_backlog: bool },
     /// Leaves the queue. The sender has ignored the receiver's submissions with numbers above `accepted`.
     Release { accepted: u64 },
+}
+
+impl LockMessage {
+    /// Returns what the link may postpone. A session exchanges four of these messages with every peer, so their packets
+    /// are a large part of what a login costs in a large cluster.
+    pub(super) fn batching(self, is_contended: bool) -> Batching {
+        match self {
+            Self::Request { .. } | Self::Poll { .. } | Self::Grant { .. } => Batching::Ack,
+            // The next holder is waiting for this.
+            Self::Release { .. } if is_contended => Batching::Ack,
+            // These hold up only the messages that the peer sends to the account right after its sequencer has changed.
+            Self::Acquired { .. } | Self::Release { .. } => Batching::WriteAndAck,
+        }
+    }
 }
 
 /// An action for the caller.
@@ -266,6 +280,12 @@ impl Locks {
     /// Returns whether no node holds the lock, and none can acquire it without a new grant from this one.
     pub(super) fn is_free(&self, account: &Jid) -> bool {
         self.is_synced() && !self.queues.contains_key(account)
+    }
+
+    /// Returns whether a peer has requested the account's lock.
+    pub(super) fn is_contended(&self, account: &Jid) -> bool {
+        let mut queue = self.queues.get(account).into_iter().flatten();
+        queue.any(|request| request.term.node != self.me)
     }
 
     pub(super) fn is_requested(&self, account: &Jid) -> bool {

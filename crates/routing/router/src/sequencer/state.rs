@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use base::hash::RandomState;
+use base::{hash::RandomState, rpc::Batching};
 use protocol::Jid;
 use tokio::{sync::watch, time::sleep};
 
@@ -202,7 +202,7 @@ impl State {
         message: SequencerMessage,
     ) -> Duration {
         if node != LOCAL {
-            return send(router, &*self.peers, node, account, message);
+            return send(router, &*self.peers, node, account, message, Batching::None);
         }
         self.receive(router, LOCAL, account, message);
         Duration::ZERO
@@ -321,7 +321,11 @@ impl State {
 
     pub(super) fn apply_effects(&mut self, router: &Arc<Router>) {
         for (account, effect) in self.locks.take_effects() {
-            let send = |node, message| _ = send(router, &*self.peers, node, &account, SequencerMessage::Lock(message));
+            let send = |node, message: LockMessage| {
+                let batching = message.batching(self.locks.is_contended(&account));
+                let message = SequencerMessage::Lock(message);
+                send(router, &*self.peers, node, &account, message, batching);
+            };
             match effect {
                 Effect::Send(node, message) => send(node, message),
                 Effect::Release { node } => {
@@ -345,7 +349,7 @@ impl State {
         let grant = SequencerMessage::Lock(LockMessage::Grant { round, has_backlog });
         let Some(account) = backlog.filter(|account| log.has_queued(account.id.into()) && !is_outage(&router.storage))
         else {
-            send(router, &*self.peers, node, &jid, grant);
+            send(router, &*self.peers, node, &jid, grant, Batching::Ack);
             return;
         };
 
@@ -355,7 +359,7 @@ impl State {
             async move {
                 let flush = router.storage.log().flush_owner(account.id.into());
                 flush_unless_outage(&router.storage, flush).await;
-                send(&router, &*peers, node, &jid, grant);
+                send(&router, &*peers, node, &jid, grant, Batching::Ack);
             }
         });
     }
@@ -378,12 +382,21 @@ impl State {
     }
 }
 
-fn send(router: &Router, peers: &dyn Peers, node: u64, account: &Jid, message: SequencerMessage) -> Duration {
+fn send(
+    router: &Router,
+    peers: &dyn Peers,
+    node: u64,
+    account: &Jid,
+    message: SequencerMessage,
+    batching: Batching,
+) -> Duration {
     let frame = Frame::Sequencer {
         account: account.clone(),
         clock: router.storage.log().next_id(),
         message,
     };
     // This fails only if one of the two incarnations has ended, which triggers recovery by itself.
-    peers.send(node, frame::encode(&frame)).unwrap_or_default()
+    peers
+        .send_batched(node, frame::encode(&frame), batching)
+        .unwrap_or_default()
 }

@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use base::rpc::RpcError;
+use base::rpc::{Batching, RpcError};
 use bytes::Bytes;
 use cluster::{Claims, DirectoryWriter, Fence, InsertError, Membership, NodeId};
 use protocol::Jid;
@@ -105,6 +105,10 @@ impl Peers for ClusterPeers {
 
     fn send(&self, node: u64, frame: Bytes) -> Result<Duration, Bytes> {
         self.membership.send(NodeId(node), frame)
+    }
+
+    fn send_batched(&self, node: u64, frame: Bytes, batching: Batching) -> Result<Duration, Bytes> {
+        self.membership.send_batched(NodeId(node), frame, batching)
     }
 
     fn call_raw(

@@ -69,7 +69,7 @@ declare! {
     LINK_ROUND_TRIP: SampledMetric<1> = Gauge "hearth_cluster_link_round_trip_seconds" [PEER];
     /// Bytes exchanged with the peer.
     LINK_BYTES: SampledMetric<2> = Counter "hearth_cluster_link_bytes_total" [PEER, DIRECTION];
-    /// Messages that the peer has not yet processed.
+    /// Messages that the peer has not yet acknowledged.
     LINK_UNHANDLED: SampledMetric<1> = Gauge "hearth_cluster_link_unhandled_messages" [PEER];
     /// Entries in a clustered cache.
     CACHE_ENTRIES: SampledMetric<1> = Gauge "hearth_cluster_cache_entries" [CACHE];

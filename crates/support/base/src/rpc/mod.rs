@@ -35,6 +35,20 @@ pub trait Message: Serialize {
     const SERVICE: &'static str;
 }
 
+/// What a message in the ordered stream between two nodes may postpone, in order to share a packet with other traffic.
+///
+/// Batching never reorders messages. A message's ack also covers all earlier ones, and so does its write.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Batching {
+    /// The message is written at once, and acknowledged within milliseconds.
+    None,
+    /// The ack waits for the receiver's next write, which is a keepalive at the latest. If the receiver dies meanwhile,
+    /// the message is returned as undelivered, so use this only if the sender would then discard it.
+    Ack,
+    /// In addition, the message waits up to 20 ms for another one.
+    WriteAndAck,
+}
+
 /// Declares all of a module's requests, each as `"name": RequestType => ResponseType;`.
 ///
 /// Also generates a snapshot test of their wire format, so the calling crate needs `testkit` as a dev-dependency.
