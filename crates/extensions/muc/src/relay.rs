@@ -248,7 +248,10 @@ impl Relay {
         match event {
             RelayEvent::Stanza(stanza) => _ = self.forward(stanza).await,
             RelayEvent::Packet { node, payload } => self.receive(node, payload).await,
-            RelayEvent::NodesChanged => self.on_nodes_changed(),
+            RelayEvent::NodesChanged => {
+                self.on_nodes_changed();
+                self.release_orphaned_visits().await;
+            }
             RelayEvent::EnsureOwner if matches!(self.owner, Owner::Unknown) => self.find_owner().await,
             RelayEvent::EnsureOwner => {}
             RelayEvent::ArrivalTimeout(session) => {
@@ -401,19 +404,7 @@ impl Relay {
                     confirm_delivery(&self.cx, &self.shared, &self.room, moved);
                 }
             }
-            (Payload::Delivered(moved), _) => {
-                let has_gap = moved.has_gap && self.arrivals.is_awaiting(&moved);
-                let (stanzas, next_move) = self.arrivals.complete(&moved);
-                if has_gap {
-                    return self
-                        .handle_gap(&moved.session, stanzas, Vec::from_iter(next_move))
-                        .await;
-                }
-                self.send_all(&moved.session, stanzas).await;
-                if let Some(next_move) = next_move {
-                    confirm_delivery(&self.cx, &self.shared, &self.room, next_move);
-                }
-            }
+            (Payload::Delivered(moved), _) => self.complete_arrival(&moved).await,
             (payload, Some(node)) => {
                 let event = RoomEvent::Packet { node, payload };
                 let is_accepted = match &self.owner {
@@ -830,6 +821,9 @@ impl Relay {
         if !self.arrivals.begin(&moved) {
             return;
         }
+        // The previous node may have left before this relay learned of the move.
+        self.release_orphaned_visits().await;
+
         let session = moved.session;
         let cx = self.cx.clone();
         let shared = Arc::clone(&self.shared);
@@ -852,6 +846,33 @@ impl Relay {
         self.should_discard(session, stanza)
     }
 
+    /// Releases the stanzas that were waiting for the confirmation of `moved`.
+    async fn complete_arrival(&mut self, moved: &SessionMove) {
+        let has_gap = moved.has_gap && self.arrivals.is_awaiting(moved);
+        let (stanzas, next_move) = self.arrivals.complete(moved);
+        if has_gap {
+            return self
+                .handle_gap(&moved.session, stanzas, Vec::from_iter(next_move))
+                .await;
+        }
+        self.send_all(&moved.session, stanzas).await;
+        if let Some(next_move) = next_move {
+            confirm_delivery(&self.cx, &self.shared, &self.room, next_move);
+        }
+    }
+
+    /// Completes the new visits that are waiting for a node that has left the cluster.
+    async fn release_orphaned_visits(&mut self) {
+        if self.arrivals.is_empty() {
+            return;
+        }
+        let mut members = self.cx.nodes();
+        members.push(self.cx.node());
+        while let Some(moved) = self.arrivals.find_orphaned_visit(&members) {
+            self.complete_arrival(&moved).await;
+        }
+    }
+
     async fn expire_arrival(&mut self, session: Jid) {
         if self.arrivals.is_overdue(&session) {
             self.abandon_arrival(session).await;
@@ -860,6 +881,7 @@ impl Relay {
 
     /// Stops waiting for a session's previous node.
     async fn abandon_arrival(&mut self, session: Jid) {
+        tracing::debug!(target: "muc", room = %self.room, %session, "previous node did not confirm a session's move");
         let (stanzas, next_moves) = self.arrivals.end(&session);
         self.handle_gap(&session, stanzas, next_moves).await;
     }

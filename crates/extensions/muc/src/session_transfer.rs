@@ -13,6 +13,10 @@
 //! visit. The next relay then requests the removal at once, and passes the gap on if the session has moved again.
 //! Staying silent would stall each later move and join of that JID for a timeout, even those of a new session.
 //!
+//! A new visit only waits so that the previous visit's stanzas cannot follow its own. It misses nothing if they are
+//! lost, so it needs no confirmation from a node that has left the cluster. If that node was itself still waiting for
+//! an even earlier relay, that relay's stanzas can arrive late.
+//!
 //! A session can leave and return before the first confirmation arrives. Each stay then has its own buffer, because the
 //! stanzas in between are on another node.
 //!
@@ -214,7 +218,7 @@ pub(crate) struct ArrivalBuffers {
 /// Stanzas held back during one of a session's stays on this node, oldest first.
 struct Buffer {
     /// The move that began this stay.
-    move_id: LogId,
+    first_move: SessionMove,
     stanzas: Vec<Stanza>,
     bytes: usize,
     deadline: Instant,
@@ -233,11 +237,11 @@ impl ArrivalBuffers {
         let buffers = self.buffers.entry(moved.session.clone()).or_default();
         match buffers.back_mut() {
             Some(buffer) if buffer.next_move.is_none() => {
-                buffer.move_id = moved.id;
+                buffer.first_move = moved.clone();
                 buffer.deadline = deadline;
             }
             _ => buffers.push_back(Buffer {
-                move_id: moved.id,
+                first_move: moved.clone(),
                 stanzas: Vec::new(),
                 bytes: 0,
                 deadline,
@@ -263,7 +267,16 @@ impl ArrivalBuffers {
     /// Returns whether `moved` is its session's oldest unconfirmed move.
     pub(crate) fn is_awaiting(&self, moved: &SessionMove) -> bool {
         let oldest = self.buffers.get(&moved.session).and_then(VecDeque::front);
-        oldest.is_some_and(|buffer| buffer.move_id == moved.id)
+        oldest.is_some_and(|buffer| buffer.first_move.id == moved.id)
+    }
+
+    /// Returns a session's oldest unconfirmed move if it began a new visit, and its previous node is not in `members`.
+    pub(crate) fn find_orphaned_visit(&self, members: &[u64]) -> Option<SessionMove> {
+        let oldest = self.buffers.values().filter_map(VecDeque::front);
+        oldest
+            .map(|buffer| &buffer.first_move)
+            .find(|moved| moved.cause == MoveCause::NewVisit && !members.contains(&moved.from))
+            .cloned()
     }
 
     /// Returns whether the session's oldest unconfirmed move has timed out.
@@ -345,6 +358,7 @@ mod tests {
         SessionMove {
             id: LogId::from_raw(id),
             session: session.clone(),
+            from: 2,
             to: 1,
             cause: MoveCause::Arrival,
             has_gap: false,

@@ -79,6 +79,8 @@ pub(crate) struct SessionMove {
     pub(crate) id: LogId,
     #[serde(with = "jid")]
     pub(crate) session: Jid,
+    /// The node whose relay confirms the move.
+    pub(crate) from: u64,
     /// The session's new node.
     pub(crate) to: u64,
     pub(crate) cause: MoveCause,
@@ -377,6 +379,7 @@ mod tests {
         let moved = SessionMove {
             id: LogId::from_raw(10),
             session: room.clone(),
+            from: 6,
             to: 7,
             cause: MoveCause::Arrival,
             has_gap: false,

@@ -105,6 +105,7 @@ impl Room {
         let moved = SessionMove {
             id: self.cx.storage().log().next_id(),
             session: session.clone(),
+            from,
             to: node,
             cause: MoveCause::NewVisit,
             has_gap: false,

@@ -425,6 +425,7 @@ impl Room {
         let moved = SessionMove {
             id: self.cx.storage().log().next_id(),
             session: session.clone(),
+            from,
             to: node,
             cause,
             has_gap: false,

@@ -145,6 +145,42 @@ async fn new_session_does_not_receive_room_traffic_of_its_predecessor() {
     successor.receives_nothing();
 }
 
+/// In a rolling restart, clients log in again while their previous node is leaving.
+#[tokio::test]
+async fn new_session_stays_in_room_if_previous_node_leaves_without_confirming() {
+    for learns_of_move_late in [false, true] {
+        let Coven {
+            cluster,
+            mut alice,
+            carol,
+            ..
+        } = Coven::open().await;
+        // The room does not learn that the session has ended, and its node does not learn of the successor's join.
+        cluster.cut(3, 1);
+        let previous = carol.session.clone();
+        carol.leaves().await;
+        cluster.settle().await;
+        cluster.cut(1, 3);
+        if learns_of_move_late {
+            cluster.cut(1, 2);
+        }
+        let mut successor = join_as_successor(&cluster, 2, &previous).await;
+
+        cluster.kill(3).await;
+        cluster.settle().await;
+        cluster.heal(1, 2);
+        alice.sends(&message("hi")).await;
+        cluster.settle().await;
+
+        let received: String = std::iter::from_fn(|| successor.next_stanza())
+            .map(|stanza| stanza.to_xml())
+            .collect();
+        assert_eq!(received.matches("code='110'").count(), 1, "{received}");
+        assert!(received.contains("<body>hi</body>"), "{received}");
+        assert_eq!(received_after_timeouts(&cluster, &mut successor).await, "");
+    }
+}
+
 #[tokio::test]
 async fn new_session_receives_no_room_message_before_its_join_is_confirmed() {
     let Coven {
