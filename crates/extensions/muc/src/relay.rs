@@ -174,7 +174,7 @@ impl Relay {
             let lookup_at = self.next_lookup.as_ref().map(|(at, _)| *at);
             let wake_at = lookup_at
                 .or_else(|| self.next_deadline())
-                .unwrap_or_else(|| Instant::now() + IDLE_TIMEOUT);
+                .unwrap_or_else(|| self.idle_deadline());
             match timeout_at(wake_at, self.events.recv()).await {
                 Ok(Some(queued)) => {
                     let work = queued.work;
@@ -198,6 +198,16 @@ impl Relay {
             self.unanswered_joins.next_deadline(),
         ];
         deadlines.into_iter().flatten().min()
+    }
+
+    /// Returns when to wake if no event arrives. A relay that can neither exit nor free memory sleeps until its next
+    /// check.
+    fn idle_deadline(&self) -> Instant {
+        if self.is_unused() || self.unacked.capacity() > 0 {
+            Instant::now() + IDLE_TIMEOUT
+        } else {
+            self.next_check
+        }
     }
 
     /// Removes sessions from the room that are in the record but do not exist on this node, or have not joined the

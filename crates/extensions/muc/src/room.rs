@@ -73,6 +73,8 @@ pub(crate) use resync::RoomResync;
 
 /// Interval for periodic housekeeping.
 const TICK: Duration = Duration::from_secs(1);
+/// Replaces [`TICK`] while a room [is idle](Room::is_idle), as most of a large server's rooms are.
+const IDLE_TICK: Duration = Duration::from_secs(10);
 /// Time for which a new room stays locked once its creator has requested the configuration form (XEP-0045 §10.1.1).
 /// Without that request, it unlocks after [`lock_secs`](crate::Settings::lock_secs).
 const UNLOCK_TIMEOUT: Duration = Duration::from_secs(300);
@@ -250,8 +252,9 @@ impl Room {
                     }
                 }
                 () = sleep_until(self.next_tick) => {
-                    self.next_tick = Instant::now() + TICK;
+                    let started_at = Instant::now();
                     Box::pin(self.tick()).await;
+                    self.next_tick = started_at + if self.is_idle() { IDLE_TICK } else { TICK };
                     if self.should_exit() {
                         break;
                     }
@@ -259,11 +262,14 @@ impl Room {
                 is_stored = self.durable_occupants.finish_write() => {
                     if is_stored {
                         self.store_occupants();
+                    } else {
+                        self.on_activity();
                     }
                 }
                 queued = self.events.recv(), if !self.pending.is_full() => {
                     let Some(queued) = queued else { break };
                     let work = queued.work;
+                    self.on_activity();
                     Box::pin(self.handle(queued.event)).await;
                     if self.should_exit() {
                         return Box::pin(self.shut_down(Some(work))).await;
@@ -274,6 +280,26 @@ impl Room {
         }
         Box::pin(self.flush_pending()).await;
         Box::pin(self.shut_down(None)).await;
+    }
+
+    /// Returns whether the room has occupants, and neither a deadline nor anything to retry.
+    fn is_idle(&self) -> bool {
+        !self.state.occupants.is_empty()
+            && !self.state.is_locked
+            && self.takeover.is_none()
+            && self.grace_since.is_none()
+            && self.lagging_nodes.is_empty()
+            && !self.durable_occupants.has_detached()
+            && !self.has_stale_groups
+    }
+
+    /// Schedules a tick soon, because the room may no longer be idle.
+    fn on_activity(&mut self) {
+        let now = Instant::now();
+        self.next_tick = self.next_tick.min(now + TICK);
+        if !self.state.occupants.is_empty() {
+            self.empty_since = now;
+        }
     }
 
     /// Returns whether the room was stopped, or does not exist and has no queued events.
