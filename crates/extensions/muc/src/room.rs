@@ -463,6 +463,7 @@ impl Room {
         self.remove_unadopted_sessions().await;
         self.expire_grace_period().await;
         self.refresh_groups().await;
+        self.refresh_archive_end().await;
         self.trim_history();
         self.record_occupants();
         if self.state.is_locked && self.room_id.is_some() && Instant::now() >= self.unlock_at {

@@ -4,11 +4,12 @@
 //!
 //! - An import or restore, which triggers a resync of the room.
 //! - A standalone node on the same database, which runs its own copy of the room. The end is therefore unknown outside a
-//!   cluster, and after a node joins it, until a resync has read the end again. While clustering is being enabled, the
-//!   owner overlooks the messages of a node that has yet to join, just as its occupants do.
+//!   cluster. After a node joins, it is unknown until the tick that follows the next query has read it again. While
+//!   clustering is being enabled, the owner overlooks the messages of a node that has yet to join, just as its
+//!   occupants do.
 
 use router::Context;
-use storage::{Invalidation, LogId, RoomId, StorageError};
+use storage::{LogId, RoomId, StorageError};
 
 use super::Room;
 
@@ -18,6 +19,8 @@ pub(super) struct StoredEnd {
     last_message: Option<LogId>,
     /// The cluster's members just before the read.
     members: Vec<u64>,
+    /// Whether a query has found that a node has joined since.
+    needs_refresh: bool,
 }
 
 impl StoredEnd {
@@ -26,6 +29,7 @@ impl StoredEnd {
         Self {
             last_message: None,
             members: members(cx),
+            needs_refresh: false,
         }
     }
 
@@ -35,26 +39,42 @@ impl StoredEnd {
         Ok(Self {
             last_message: ends.map(|ends| ends.last),
             members,
+            needs_refresh: false,
         })
     }
 }
 
 impl Room {
     /// Returns the ID of the newest message in the archive, or `None` if there is none or the room cannot be sure.
-    pub(super) fn archive_end(&self) -> Option<LogId> {
-        let room_id = self.room_id?;
+    pub(super) fn archive_end(&mut self) -> Option<LogId> {
         let may_have_copies = self.cx.is_standalone() && self.cx.storage().kind().is_shared();
-        if may_have_copies || !self.claim.is_valid() {
+        if self.room_id.is_none() || may_have_copies || !self.claim.is_valid() {
             return None;
         }
         let is_known = |member: &u64| self.stored_end.members.contains(member);
         if !members(&self.cx).iter().all(is_known) {
-            self.cx.resync().request(Invalidation::Room(room_id));
+            self.stored_end.needs_refresh = true;
             return None;
         }
 
         let last_message = Some(self.last_message).filter(|id| id.raw() != 0);
         last_message.max(self.stored_end.last_message)
+    }
+
+    /// Reads the end again if a query has missed it. After a failure, the next query triggers another attempt.
+    pub(super) async fn refresh_archive_end(&mut self) {
+        let needs_refresh = std::mem::take(&mut self.stored_end.needs_refresh);
+        let Some(room_id) = self.room_id else { return };
+        if !needs_refresh || self.cx.storage().is_unavailable() {
+            return;
+        }
+
+        match StoredEnd::read(&self.cx, room_id).await {
+            Ok(end) => self.stored_end = end,
+            Err(error) => {
+                tracing::debug!(target: "muc", room = %self.state.jid, %error, "failed to read the end of the archive");
+            }
+        }
     }
 }
 

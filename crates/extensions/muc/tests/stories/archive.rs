@@ -155,9 +155,8 @@ async fn catch_up_finds_message_that_a_node_stored_before_it_joined() {
     commit.await.expect("query succeeds");
     cluster.join(2).await;
     cluster.settle().await;
-    let cx = cluster.harness(1).router.context();
 
-    // The first query triggers a resync, and the second relies on it.
+    // The first query makes the room read the end of its archive at its next tick, and the second relies on that.
     let query = page(&format!("<after>{anchor}</after>"));
     let request = format!("<iq type='set' id='q' to='{ROOM}'>{query}</iq>");
     for _ in 0..2 {
@@ -166,8 +165,9 @@ async fn catch_up_finds_message_that_a_node_stored_before_it_joined() {
         cluster.settle().await;
         assert_eq!(bodies(&read_response(&mut alice).0), ["one"]);
 
-        cx.resync().run(&cx).await.expect("query succeeds");
-        cluster.settle().await;
+        tokio::time::pause();
+        tokio::time::advance(std::time::Duration::from_secs(2)).await;
+        tokio::time::resume();
     }
 }
 
