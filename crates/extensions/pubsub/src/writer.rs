@@ -35,7 +35,7 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 const START_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Asks the writer to execute a write: an IQ, or a message with a [read position](displayed). The response is the cost
-/// to charge the sender, or `None` if the stanza is malformed.
+/// to charge the sender, or `None` if the stanza is malformed or the writer is about to leave.
 #[derive(Serialize, Deserialize)]
 struct ForwardedWrite {
     is_guest: bool,
@@ -97,6 +97,7 @@ pub(crate) fn register_rpc(engine: Arc<Engine>, cx: &Context) {
 
 /// Executes a write that a peer forwarded, and bounces the stanza if it fails.
 async fn apply(engine: &Arc<Engine>, cx: &Context, write: &ForwardedWrite) -> Option<usize> {
+    let _publishing = cx.resync().begin_forwarded_write()?;
     let stanza = Stanza::parse(&write.stanza).ok()?;
     let deadline = Instant::now() + START_TIMEOUT;
     if matches!(stanza.kind, Kind::Message(_)) && stanza.has("displayed", ns::DISPLAYED) {

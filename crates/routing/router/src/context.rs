@@ -355,7 +355,10 @@ impl Context {
     /// [`Peers::writer_node`](crate::Peers::writer_node).
     pub async fn writer_node(&self, domain: &str) -> u64 {
         let other = self.router.cluster_state().peers().writer_node(domain);
-        other.await.unwrap_or_else(|| self.node())
+        other.await.unwrap_or_else(|| {
+            self.resync().on_became_writer();
+            self.node()
+        })
     }
 
     /// Returns whether this node is standalone. The last remaining node of a cluster still counts as clustered.

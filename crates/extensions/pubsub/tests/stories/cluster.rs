@@ -108,6 +108,70 @@ async fn has_item_after_resync(cluster: &ClusterHarness, client: &mut Client) ->
 }
 
 #[tokio::test]
+async fn recent_items_are_resent_unless_departed_node_has_delivered_everything() {
+    #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+    enum Stop {
+        Clean,
+        WithStalledLink,
+        WithClient,
+        AsServiceWriter,
+    }
+
+    for stop in [
+        Stop::Clean,
+        Stop::WithStalledLink,
+        Stop::WithClient,
+        Stop::AsServiceWriter,
+    ] {
+        let cluster = ClusterHarness::open(2).await;
+        cluster.harness(1).make_contacts(JULIET_BARE, "romeo@localhost").await;
+        let mut juliet = interested_client(&cluster, 1, "juliet@localhost/balcony", &[]).await;
+        let mut romeo = interested_client(&cluster, 2, "romeo@localhost/orchard", &[MOOD]).await;
+        assert!(!has_item_after_resync(&cluster, &mut romeo).await);
+
+        let cx = cluster.harness(1).router.context();
+        match stop {
+            Stop::Clean | Stop::WithClient => {}
+            Stop::WithStalledLink => cluster.cut(1, 2),
+            Stop::AsServiceWriter => assert_eq!(cx.writer_node("pubsub.localhost").await, 1),
+        }
+        juliet.sends(&publish(JULIET_BARE, MOOD, "1")).await;
+        if stop != Stop::WithClient {
+            juliet.leaves().await;
+        }
+        cluster.settle().await;
+        cx.resync().gaps.hand_over(&cx).await;
+        cluster.settle().await;
+        romeo.skips();
+        cluster.kill(1).await;
+
+        let is_resent = has_item_after_resync(&cluster, &mut romeo).await;
+        assert_eq!(is_resent, stop != Stop::Clean, "{stop:?}");
+    }
+}
+
+#[tokio::test]
+async fn write_forwarded_after_clean_stop_gets_temporary_error() {
+    let cluster = ClusterHarness::open(2).await;
+    let balcony = interested_client(&cluster, 1, "juliet@localhost/balcony", &[]).await;
+    let mut phone = interested_client(&cluster, 2, "juliet@localhost/phone", &[]).await;
+    // Node 2 still takes node 1 for the account's writer.
+    cluster.delay_directory(2);
+    balcony.leaves().await;
+    cluster.settle().await;
+    let cx = cluster.harness(1).router.context();
+    cx.resync().gaps.hand_over(&cx).await;
+    phone.skips();
+
+    phone.sends(&publish(JULIET_BARE, MOOD, "1")).await;
+    cluster.settle().await;
+    let received: String = std::iter::from_fn(|| phone.next_stanza())
+        .map(|stanza| stanza.to_xml())
+        .collect();
+    assert!(received.contains("<error type='wait'"), "{received}");
+}
+
+#[tokio::test]
 async fn item_published_during_unblock_on_peer_reaches_contact() {
     for (user, contact, stale_node) in [("juliet", "romeo", 1), ("romeo", "juliet", 2)] {
         let cluster = ClusterHarness::open(3).await;

@@ -189,7 +189,10 @@ pub(crate) enum Frame<'a> {
         queries: Vec<OpenQuery>,
     },
     /// The sender is stopping and has handed over its resync gaps, so its departure is not a fault.
-    GapsHandedOver,
+    GapsHandedOver {
+        /// Whether the sender can still publish PEP or PubSub items, whose notifications it may fail to deliver.
+        may_publish: bool,
+    },
     /// Frames from the sender's previous incarnation may have been lost. Precedes all stanzas from the new one.
     Rejoined,
 }

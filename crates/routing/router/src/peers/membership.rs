@@ -78,13 +78,12 @@ impl Router {
     pub fn on_node_gone(self: &Arc<Self>, node: u64, undelivered: Vec<Bytes>, loss_window: Duration) -> BoxFuture<()> {
         // Stop trusting cached logins, because the peer may have changed a password without notifying the other nodes.
         self.storage().accounts().mark_login_cache_stale();
-        self.resync.resend_recent_items(&self.context(), loss_window);
+        self.resync.on_node_gone(&self.context(), node, loss_window);
         self.forwarder.retry_undelivered_acks(node, &undelivered);
         let lost = self.cluster_state().remote_sessions.take(|entry| entry.node == node);
         // The peer's clients may reconnect and resend before the cleanup runs.
         self.broken_streams.on_sessions_lost(&lost);
         self.sequencer.on_node_gone(self, node, GapRisk::after(loss_window));
-        self.resync.moves.on_node_gone(&self.resync.gaps, node, loss_window);
 
         let router = self.clone();
         Box::pin(async move {

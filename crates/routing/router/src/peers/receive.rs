@@ -156,7 +156,7 @@ impl Router {
             Frame::ProfileChanged { account } => self.inbound.on_profile_changed(self, account, &[]),
             Frame::Blocked { account, jids } => self.inbound.on_profile_changed(self, account, &jids),
             Frame::Gap { session, account, gap } => on_gap(&self.context(), session, account, gap),
-            Frame::GapsHandedOver => self.resync.moves.on_handed_over(node),
+            Frame::GapsHandedOver { may_publish } => self.resync.on_handed_over(node, may_publish),
             Frame::JoinedWithSessions => self.resync.resend_last_items(&self.context()),
             Frame::EvictAccount { account } => {
                 if let Some(account) = self.accounts().get_cached(account) {

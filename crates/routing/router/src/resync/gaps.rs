@@ -174,7 +174,10 @@ impl Gaps {
         };
         // The repair of a recent fault may still record gaps.
         if is_idle && !accepted.contains(&false) && !cx.resync().moves.has_recent_fault() {
-            cx.router.cluster_state().send_all(&Frame::GapsHandedOver);
+            let may_publish = !cx.resync().try_stop_publishing(cx);
+            cx.router
+                .cluster_state()
+                .send_all(&Frame::GapsHandedOver { may_publish });
         }
     }
 

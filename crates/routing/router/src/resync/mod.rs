@@ -31,7 +31,10 @@ mod profiles;
 use std::{
     collections::{HashMap, HashSet},
     mem::discriminant,
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
     time::Duration,
 };
 
@@ -61,6 +64,11 @@ pub struct Resync {
     /// The unavailable presence that has yet to be sent.
     pub presence: OwedPresence,
     pub(crate) moves: moves::Moves,
+    /// The stopping peers that have handed over their gaps.
+    handovers: Mutex<HashMap<u64, Handover>>,
+    is_service_writer: AtomicBool,
+    /// Held shared during forwarded writes, and exclusively once this node has stopped publishing.
+    publishing: tokio::sync::RwLock<()>,
     handlers: Mutex<Vec<Arc<dyn ResyncHandler>>>,
     /// Work for the next run. Bounded by the number of accounts and rooms.
     requested: Mutex<HashSet<Invalidation>>,
@@ -68,6 +76,10 @@ pub struct Resync {
     sweep_queue: Mutex<Vec<AccountId>>,
     /// Locked for a whole run, so that no run succeeds while another is still applying earlier changes.
     progress: tokio::sync::Mutex<Progress>,
+}
+
+struct Handover {
+    may_publish: bool,
 }
 
 #[derive(Default)]
@@ -134,6 +146,9 @@ impl Resync {
             gaps: Gaps::default(),
             presence: OwedPresence::default(),
             moves: moves::Moves::default(),
+            handovers: Mutex::default(),
+            is_service_writer: AtomicBool::new(false),
+            publishing: tokio::sync::RwLock::default(),
             handlers: Mutex::new(handlers),
             requested: Mutex::default(),
             sweep_queue: Mutex::default(),
@@ -212,9 +227,41 @@ impl Resync {
         self.add_to_available_sessions(cx, &Gap::LastItems);
     }
 
-    /// Schedules the PEP last items that a peer may have failed to announce before or during the last `loss_window`.
-    pub(crate) fn resend_recent_items(&self, cx: &Context, loss_window: Duration) {
-        self.add_to_available_sessions(cx, &Gap::recent_items(cx, loss_window));
+    /// Records that this node performs a service's writes, which it does until it leaves.
+    pub(crate) fn on_became_writer(&self) {
+        self.is_service_writer.store(true, Ordering::Release);
+    }
+
+    /// Returns a guard to hold during a PEP or PubSub write that a peer has forwarded. Returns `None` if this node is
+    /// stopping, and its peers would no longer repair a lost notification.
+    #[must_use]
+    pub fn begin_forwarded_write(&self) -> Option<tokio::sync::RwLockReadGuard<'_, ()>> {
+        self.publishing.try_read().ok()
+    }
+
+    /// Rejects all further forwarded writes and returns `true`, unless this node must still be able to publish items.
+    fn try_stop_publishing(&self, cx: &Context) -> bool {
+        let has_clients = cx.all_local_sessions().iter().any(|session| !session.is_hibernating());
+        if has_clients || self.is_service_writer.load(Ordering::Acquire) {
+            return false;
+        }
+        self.publishing.try_write().map(std::mem::forget).is_ok()
+    }
+
+    /// Records that a stopping peer has [handed over](Gaps::hand_over) its gaps and delivered all earlier frames.
+    pub(crate) fn on_handed_over(&self, node: u64, may_publish: bool) {
+        self.handovers.lock().insert(node, Handover { may_publish });
+    }
+
+    /// Schedules the repair of what a peer may have failed to announce before or during the last `loss_window`.
+    pub(crate) fn on_node_gone(&self, cx: &Context, node: u64, loss_window: Duration) {
+        let handover = self.handovers.lock().remove(&node);
+        if handover.is_none() {
+            self.moves.on_node_lost(&self.gaps, loss_window);
+        }
+        if handover.is_none_or(|handover| handover.may_publish) {
+            self.add_to_available_sessions(cx, &Gap::recent_items(cx, loss_window));
+        }
     }
 
     fn add_to_available_sessions(&self, cx: &Context, gap: &Gap) {

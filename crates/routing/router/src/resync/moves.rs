@@ -31,8 +31,6 @@ const RETENTION: Duration = Duration::from_secs(1000);
 pub(crate) struct Moves {
     last_fault: Mutex<Option<Instant>>,
     arrivals: Mutex<HashMap<(Jid, AccountId), Arrival>>,
-    /// Stopping peers that have handed over their gaps.
-    handed_over: Mutex<HashSet<u64>>,
     /// Keyed by bare JID.
     departures: Mutex<HashMap<Jid, Vec<Departure>>>,
 }
@@ -62,15 +60,9 @@ impl Moves {
         }
     }
 
-    pub(crate) fn on_handed_over(&self, node: u64) {
-        self.handed_over.lock().insert(node);
-    }
-
     /// Handles the loss of a peer whose frames may have been lost during the last `loss_window`.
-    pub(crate) fn on_node_gone(&self, gaps: &Gaps, node: u64, loss_window: Duration) {
-        if !self.handed_over.lock().remove(&node) {
-            self.resync_arrivals(gaps, loss_window.saturating_add(LATE_FRAME_WINDOW));
-        }
+    pub(super) fn on_node_lost(&self, gaps: &Gaps, loss_window: Duration) {
+        self.resync_arrivals(gaps, loss_window.saturating_add(LATE_FRAME_WINDOW));
     }
 
     /// Handles the loss of all frames that were sent to this node's previous incarnation.
