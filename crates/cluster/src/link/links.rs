@@ -24,7 +24,7 @@ use super::control::{CallError, Control};
 use super::core::{Core, Random, accept};
 use super::frame::MAX_BODY_BYTES;
 use super::handshake::{HandshakeError, initiate};
-use super::hello::{Hello, Purpose};
+use super::hello::{Hello, Purpose, Rejection};
 use super::identity::Identity;
 use super::listener::Port;
 use super::peer::Peer;
@@ -180,8 +180,15 @@ impl Links {
 
     /// Registers a peer, so that messages can be queued for it before it has been discovered.
     pub fn add_peer(&self, node: NodeId) {
-        if let Err(rejection) = self.core.get_or_add_peer(node) {
-            tracing::warn!(target: "cluster", server = storage::node_name(node.0), %node, "failed to add peer: {rejection}");
+        match self.core.get_or_add_peer(node) {
+            // Discovery keeps reporting a node for a moment after it has left.
+            Ok(_) | Err(Rejection::Dead) => {}
+            Err(rejection) => {
+                tracing::warn!(
+                    target: "cluster", server = storage::node_name(node.0), %node,
+                    "failed to add peer: {rejection}"
+                );
+            }
         }
     }
 
