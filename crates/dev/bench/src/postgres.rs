@@ -4,6 +4,7 @@ use crate::child::{self, Child};
 use crate::ports::free_address;
 use anyhow::{Context as _, ensure};
 use std::collections::BTreeMap;
+use std::fs::File;
 use std::net::SocketAddr;
 use std::os::unix::fs::chown;
 use std::path::{Path, PathBuf};
@@ -186,13 +187,35 @@ impl Postgres {
         self.run_client("psql", &arguments)
     }
 
+    /// Writes `database` to `file`, which appears only once it is complete.
+    pub(crate) fn dump(&self, database: &str, file: &Path) -> anyhow::Result<()> {
+        let partial = file.with_added_extension("partial");
+        let output = File::create(&partial).with_context(|| format!("failed to create {}", partial.display()))?;
+        let mut client = self.client("pg_dump", &["--format=custom", "--compress=1", database])?;
+        let status = client.stdout(output).status()?;
+        ensure!(status.success(), "pg_dump failed: {status}");
+        Ok(std::fs::rename(partial, file)?)
+    }
+
+    /// Loads a [dump](Self::dump) into the empty `database`.
+    pub(crate) fn restore(&self, database: &str, file: &Path) -> anyhow::Result<()> {
+        let mut client = self.client("pg_restore", &["--exit-on-error", "--dbname", database])?;
+        let status = client.stdin(File::open(file)?).status()?;
+        ensure!(status.success(), "pg_restore failed: {status}");
+        Ok(())
+    }
+
     fn run_client(&self, program: &str, arguments: &[&str]) -> anyhow::Result<String> {
+        child::output(&mut self.client(program, arguments)?)
+    }
+
+    fn client(&self, program: &str, arguments: &[&str]) -> anyhow::Result<Command> {
         let mut client = command(&self.bin_dir, program, self.directory.path())?;
         client
             .args(["-h", "127.0.0.1", "-U", USER, "-p"])
             .arg(self.address.port().to_string())
             .args(arguments);
-        child::output(&mut client)
+        Ok(client)
     }
 
     fn database_url(&self, name: &str) -> String {

@@ -179,11 +179,6 @@ impl RunningNodes {
         Rc::clone(&self.setups)
     }
 
-    /// Stops all nodes and then starts them again.
-    pub(crate) fn restart_all(self) -> anyhow::Result<Self> {
-        Self::start(self.stop())
-    }
-
     /// Waits until each of the given nodes has exactly `sessions` entries in its session directory.
     pub(super) fn wait_for_sessions(&self, indices: &[usize], sessions: u64) -> anyhow::Result<()> {
         wait_until("replicate all sessions", || {

@@ -126,16 +126,7 @@ impl HearthOptions {
         count: usize,
         configure: impl Fn(&mut ServerSetup) -> anyhow::Result<()>,
     ) -> anyhow::Result<RunningNodes> {
-        let mut setups = Vec::new();
-        for number in 1..=count {
-            let mut setup = ServerSetup::build(binary, &format!("n{number}"), database)?;
-            configure(&mut setup)?;
-            for property in PROPERTIES.into_iter().chain(self.property.iter().map(String::as_str)) {
-                setup.add_property(property)?;
-            }
-            setups.push(setup);
-        }
-
+        let setups = self.configure(binary, database, count, configure)?;
         let first = setups.first().context("there must be at least one node")?;
         let process = first.start()?;
         provision(first, population)?;
@@ -144,9 +135,30 @@ impl HearthOptions {
         let url = database.map_or_else(|| first.sqlite_url(), str::to_owned);
         Deployment::new(setups, url).take_running()
     }
+
+    /// Writes the configuration of `count` nodes, which the caller can `customize`.
+    pub(crate) fn configure(
+        &self,
+        binary: &Path,
+        database: Option<&str>,
+        count: usize,
+        customize: impl Fn(&mut ServerSetup) -> anyhow::Result<()>,
+    ) -> anyhow::Result<Vec<ServerSetup>> {
+        let mut setups = Vec::new();
+        for number in 1..=count {
+            let mut setup = ServerSetup::build(binary, &format!("n{number}"), database)?;
+            customize(&mut setup)?;
+            for property in PROPERTIES.into_iter().chain(self.property.iter().map(String::as_str)) {
+                setup.add_property(property)?;
+            }
+            setups.push(setup);
+        }
+        Ok(setups)
+    }
 }
 
-fn provision(node: &ServerSetup, population: Population) -> anyhow::Result<()> {
+/// Imports the population's accounts, rosters and shared group through a running node.
+pub(crate) fn provision(node: &ServerSetup, population: Population) -> anyhow::Result<()> {
     let directory = tempfile::tempdir()?;
     let file = directory.path().join("accounts.xml");
     population.export(&mut BufWriter::new(File::create(&file)?))?;

@@ -16,10 +16,11 @@ mod phase;
 pub use generator::GeneratorArgs;
 
 use crate::client::Security;
-use crate::cluster::nodes::RunningNodes;
+use crate::cluster::nodes::{Deployment, RunningNodes};
+use crate::hearth::ServerSetup;
 use crate::postgres::Postgres;
 use crate::process::ServerProcesses;
-use crate::reference::server::{DATABASE, HearthOptions};
+use crate::reference::server::{DATABASE, HearthOptions, provision};
 use crate::reference::table::{number, write_row};
 use crate::report::Report;
 use crate::scenario::meter::Meter;
@@ -65,6 +66,9 @@ pub struct ScaleArgs {
     /// Maximum number of concurrent logins per load generator.
     #[arg(long, default_value_t = 32, value_parser = value_parser!(u16).range(1..))]
     concurrency: u16,
+    /// Save the accounts and rooms to this file after creating them. If it exists, restore them from it instead.
+    #[arg(long, value_name = "FILE")]
+    dataset: Option<PathBuf>,
     #[command(flatten)]
     hearth: HearthOptions,
 }
@@ -83,19 +87,14 @@ impl ScaleArgs {
         );
         descriptors::ensure_limit(self.sessions.div_ceil(self.nodes - 1) + NODE_DESCRIPTORS)?;
 
-        eprintln!("importing {} accounts", self.sessions);
         let binary = hearth::binary_path(self.server_bin.as_deref())?;
         let postgres = Postgres::start()?;
         let url = postgres.create_database(DATABASE)?;
-        let mut nodes = self.hearth.start(&binary, population, Some(&url), self.nodes)?;
+        let setups = self.hearth.configure(&binary, Some(&url), self.nodes, |_| Ok(()))?;
+        self.fill_database(&postgres, &setups[0], population)?;
+
+        let mut nodes = Deployment::new(setups, url).take_running()?;
         let addresses = nodes.addresses(Security::Plain);
-
-        eprintln!("creating PEP items, bookmarks and {} rooms", population.rooms());
-        let target = population.target(addresses.clone());
-        workload::set_up(population, self.concurrency.into(), &target, &mut KeyCache::default())?;
-
-        // A restart discards the memory that the setup has allocated, which would hide part of the sessions'.
-        nodes = nodes.restart_all()?;
         println!(
             "{} sessions on {} nodes and PostgreSQL, no TLS",
             self.sessions, self.nodes
@@ -117,6 +116,35 @@ impl ScaleArgs {
         println!("No acknowledged message was lost, and no bystander was disconnected.");
         println!("Hearth {}\n{}", nodes.setups()[0].version()?, machine::description());
         Ok(())
+    }
+
+    /// Restores the dataset if it exists, and otherwise creates it on one standalone node, which is cheapest.
+    fn fill_database(&self, postgres: &Postgres, node: &ServerSetup, population: Population) -> anyhow::Result<()> {
+        if let Some(dataset) = self.dataset.as_deref().filter(|path| path.exists()) {
+            eprintln!("restoring {}", dataset.display());
+            postgres.restore(DATABASE, dataset)?;
+            let accounts = postgres.execute(DATABASE, "SELECT count(*) FROM accounts WHERE localpart LIKE 'user%'")?;
+            ensure!(
+                accounts.trim() == self.sessions.to_string(),
+                "{} has {} accounts; delete it, or change --sessions",
+                dataset.display(),
+                accounts.trim()
+            );
+        } else {
+            let process = node.start()?;
+            eprintln!("importing {} accounts", self.sessions);
+            provision(node, population)?;
+
+            eprintln!("creating PEP items, bookmarks and {} rooms", population.rooms());
+            let target = population.target(vec![node.address(Security::Plain)]);
+            workload::set_up(population, self.concurrency.into(), &target, &mut KeyCache::default())?;
+            drop(process);
+            if let Some(dataset) = &self.dataset {
+                postgres.dump(DATABASE, dataset)?;
+            }
+        }
+        // Otherwise autovacuum would catch up during the logins.
+        postgres.execute(DATABASE, "VACUUM ANALYZE").map(drop)
     }
 
     /// Starts one generator per node, and waits until all sessions are online.

@@ -45,7 +45,7 @@ pub(super) struct Clients {
     /// Archive queries sent by [`Self::catch_up`] or [`Self::read_history`] that have not been answered.
     pub(super) queries_in_flight: usize,
     pub(super) tally: Tally,
-    /// The first stanza that was an error or had no place in the workload.
+    /// The first stanza that was an error or a removal from a room, or had no place in the workload.
     pub(super) first_unexpected: Option<String>,
     /// Times that a client was removed from a room.
     pub(super) rejoins: usize,
@@ -281,6 +281,11 @@ impl Clients {
         is_news
     }
 
+    fn note_unexpected(&mut self, session: usize, stanza: &[u8]) {
+        self.first_unexpected
+            .get_or_insert_with(|| format!("session {session} received {}", String::from_utf8_lossy(stanza)));
+    }
+
     /// Forgets a room's occupants and joins it again.
     fn rejoin(&mut self, session: usize, room: usize) {
         let slot = Population::slot_of(room);
@@ -404,6 +409,7 @@ impl Clients {
             } => {
                 if occupant == own_account && !is_available && self.population.devices == 1 {
                     self.rejoins += 1;
+                    self.note_unexpected(session, presence);
                     self.rejoin(session, room);
                     return Some(Kind::OccupantLeft);
                 }
@@ -522,11 +528,8 @@ impl SessionHandler for Clients {
 
         let kind = kind.unwrap_or(Kind::Other);
         self.tally.add(kind);
-        if matches!(kind, Kind::Error | Kind::Other) && self.first_unexpected.is_none() {
-            self.first_unexpected = Some(format!(
-                "session {session} received {}",
-                String::from_utf8_lossy(stanza)
-            ));
+        if matches!(kind, Kind::Error | Kind::Other) {
+            self.note_unexpected(session, stanza);
         }
     }
 
