@@ -24,7 +24,7 @@ type Action = fn(&mut Driver<'_>, Pace) -> anyhow::Result<()>;
 
 /// Each operation with its rate per second, which is low enough for a release build under callgrind.
 const OPERATIONS: [(Operation, u32, Action); 3] = [
-    (Operation::Reconnect, 2, |driver, pace| driver.reconnect(pace)),
+    (Operation::Reconnect, 2, |driver, pace| driver.reconnect(pace, true)),
     (Operation::Message, 10, |driver, pace| driver.chat(pace)),
     (Operation::RoomMessage, 10, |driver, pace| driver.post(pace)),
 ];

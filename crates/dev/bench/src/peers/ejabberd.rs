@@ -55,7 +55,7 @@ pub(super) fn start(population: Population, postgres: Option<Postgres>) -> anyho
             version: version(),
             storage: if postgres.is_some() { "PostgreSQL" } else { "Mnesia" }.to_owned(),
             // COMPAT(ejabberd, 23.01): last items are sent through the publisher's session, so there has to be one.
-            sends_offline_pep: false,
+            sends_all_pep: false,
         },
         addresses: vec![address],
         processes: ServerProcesses {

@@ -45,7 +45,7 @@ pub(super) fn start(population: Population) -> anyhow::Result<Server> {
             product: "Prosody".to_owned(),
             version: version(),
             storage: "files".to_owned(),
-            sends_offline_pep: true,
+            sends_all_pep: true,
         },
         addresses: vec![address],
         processes: ServerProcesses {

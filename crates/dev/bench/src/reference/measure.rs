@@ -226,7 +226,7 @@ impl WorkloadArgs {
                     Variant::OneDevice | Variant::TwoDevices => CONCURRENCY,
                     Variant::Office => usize::MAX,
                 };
-                driver.log_in(concurrency, server.sends_offline_pep)?;
+                driver.log_in(concurrency, server.sends_all_pep)?;
                 Ok(self.population()?.sessions())
             }
             Operation::IdleSecond => {
@@ -235,7 +235,7 @@ impl WorkloadArgs {
             }
             Operation::Reconnect => {
                 let pace = pace(self.reconnect_rate.into());
-                driver.reconnect(pace).map(|()| pace.count)
+                driver.reconnect(pace, server.sends_all_pep).map(|()| pace.count)
             }
             Operation::Message => {
                 let pace = pace(MESSAGES_PER_SECOND);

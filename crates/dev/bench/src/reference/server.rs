@@ -42,8 +42,9 @@ pub(crate) struct Identity {
     pub(crate) version: String,
     /// Where the server keeps its data, such as "SQLite".
     pub(crate) storage: String,
-    /// Whether a client that logs in is sent the last PEP items of contacts who are offline (XEP-0163 §4.3.4).
-    pub(crate) sends_offline_pep: bool,
+    /// Whether a client that logs in is sent all of its contacts' last PEP items (XEP-0163 §4.3.4). Otherwise the
+    /// server omits those of offline contacts, and occasionally another.
+    pub(crate) sends_all_pep: bool,
 }
 
 impl fmt::Display for Identity {
@@ -92,7 +93,7 @@ impl Server {
                 product: "Hearth".to_owned(),
                 version: nodes.setups()[0].version()?,
                 storage,
-                sends_offline_pep: true,
+                sends_all_pep: true,
             },
             addresses: nodes.addresses(Security::Plain),
             processes: ServerProcesses {

@@ -62,10 +62,10 @@ pub(crate) fn stanzas(runs: &[Run]) -> String {
         }
     }
     text.push_str("* Optional stanzas, in which servers may differ.\n");
-    for run in runs.iter().filter(|run| !run.server.sends_offline_pep) {
+    for run in runs.iter().filter(|run| !run.server.sends_all_pep) {
         let _ = writeln!(
             text,
-            "{} omits the PEP items of contacts who have not logged in yet.",
+            "{} omits the PEP items of contacts who have not logged in yet, and may omit 0.1% of the others.",
             run.server
         );
     }
@@ -107,21 +107,23 @@ pub(crate) fn versions(runs: &[Run]) -> String {
     lines.concat()
 }
 
-/// Fails unless every server delivered exactly as many stanzas of each compared kind as the first, in every operation.
+/// Fails unless all servers delivered the same number of stanzas of each compared kind, in every operation.
 pub(crate) fn ensure_same_stanzas(runs: &[Run]) -> anyhow::Result<()> {
     let mut differences = String::new();
     for results in by_operation(runs) {
         for kind in Kind::ALL.into_iter().filter(|kind| kind.is_compared()) {
             let operation = results[0].operation;
-            let mut counts = runs
+            let counts = runs
                 .iter()
                 .zip(&results)
-                .map(|(run, result)| (&run.server, result.stanzas.get(kind)))
-                .filter(|(server, _)| !is_exempt(server, operation, kind));
-            let Some((first, expected)) = counts.next() else {
+                .map(|(run, result)| (&run.server, result.stanzas.get(kind)));
+            let Some((first, expected)) = counts.clone().max_by_key(|(_, count)| *count) else {
                 continue;
             };
-            for (server, count) in counts.filter(|(_, count)| *count != expected) {
+            for (server, count) in counts {
+                if expected - count <= allowed_shortfall(server, operation, kind, expected) {
+                    continue;
+                }
                 let _ = write!(
                     differences,
                     "\n  {}, {}: {count} from {server}, but {expected} from {first}",
@@ -138,9 +140,16 @@ pub(crate) fn ensure_same_stanzas(runs: &[Run]) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Returns whether a server is known to deliver fewer of these stanzas than the others.
-fn is_exempt(server: &Identity, operation: Operation, kind: Kind) -> bool {
-    !server.sends_offline_pep && operation == Operation::Login && kind == Kind::PepItem
+/// Returns how many of the `expected` stanzas a server may omit because of a known defect.
+fn allowed_shortfall(server: &Identity, operation: Operation, kind: Kind, expected: u64) -> u64 {
+    if server.sends_all_pep || kind != Kind::PepItem {
+        return 0;
+    }
+    if operation == Operation::Login {
+        expected
+    } else {
+        expected.div_ceil(1000)
+    }
 }
 
 /// Yields, for each operation, the results of all servers.

@@ -149,6 +149,15 @@ impl Clients {
         }
     }
 
+    /// Stops counting the PEP items that `session` has not received as missing.
+    pub(super) fn stop_expecting_pep(&mut self, session: usize) {
+        if let Some(view) = &mut self.clients[session].view {
+            self.missing_facts -= view.missing();
+            view.stop_expecting_pep();
+            self.missing_facts += view.missing();
+        }
+    }
+
     pub(super) fn is_connected(&self, session: usize) -> bool {
         self.clients[session].view.is_some()
     }

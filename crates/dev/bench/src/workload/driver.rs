@@ -14,6 +14,8 @@ use std::time::{Duration, Instant};
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// A run fails after this long without progress.
 const STALL_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long to wait for the last PEP items of a server that is known to omit some.
+const PEP_TIMEOUT: Duration = Duration::from_secs(2);
 /// Operations per second during the warm-up.
 const WARM_UP_RATE: u32 = 100;
 /// Distance between the sessions that act in turn. As a prime above any practical population, it visits them all.
@@ -62,11 +64,11 @@ impl<'a> Driver<'a> {
 
     /// Logs in every session, `concurrency` at a time.
     ///
-    /// Waits for PEP items only if the server `sends_offline_pep`, since some contacts are still offline.
-    pub(crate) fn log_in(&mut self, concurrency: usize, sends_offline_pep: bool) -> anyhow::Result<()> {
+    /// Waits for PEP items only if the server `sends_all_pep`, since some contacts are still offline.
+    pub(crate) fn log_in(&mut self, concurrency: usize, sends_all_pep: bool) -> anyhow::Result<()> {
         for session in 0..self.population.sessions() {
             self.wait_for("a login", |clients| clients.logins_in_flight < concurrency)?;
-            self.connect(session, sends_offline_pep)?;
+            self.connect(session, sends_all_pep)?;
         }
         self.wait_until_converged()
     }
@@ -90,7 +92,9 @@ impl<'a> Driver<'a> {
 
     /// Logs sessions out and in again. Reconnects never overlap, so a slow server falls behind the pace, but every
     /// server has the same stanzas to deliver.
-    pub(crate) fn reconnect(&mut self, pace: Pace) -> anyhow::Result<()> {
+    ///
+    /// Gives up on a missing PEP item unless the server `sends_all_pep`.
+    pub(crate) fn reconnect(&mut self, pace: Pace, sends_all_pep: bool) -> anyhow::Result<()> {
         let population = self.population;
         let mut witnesses = population.circle_size() * population.devices - 1;
         // An occupant stays in its rooms while another device holds the nickname.
@@ -105,6 +109,14 @@ impl<'a> Driver<'a> {
                 !clients.is_connected(session) && clients.missing_facts >= witnesses
             })?;
             driver.connect(session, true)?;
+            if !sends_all_pep {
+                driver.wait_for("a login", |clients| clients.logins_in_flight == 0)?;
+                let deadline = Instant::now() + PEP_TIMEOUT;
+                driver.wait_for("PEP items", |clients| {
+                    clients.missing_facts == 0 || Instant::now() >= deadline
+                })?;
+                driver.fleet.handler.stop_expecting_pep(session);
+            }
             driver.wait_until_converged()
         })
     }

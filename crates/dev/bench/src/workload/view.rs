@@ -42,6 +42,12 @@ impl View {
         self.missing
     }
 
+    /// Stops counting the PEP items that have not arrived as missing.
+    pub(super) fn stop_expecting_pep(&mut self) {
+        self.expects_pep = false;
+        self.missing = self.missing_facts().count();
+    }
+
     /// Records whether `fact` holds, and returns `true` if that is news.
     pub(super) fn update(&mut self, fact: Fact, holds: bool) -> bool {
         let index = self.index(fact);
