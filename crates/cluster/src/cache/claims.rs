@@ -181,11 +181,7 @@ impl Claim {
         let period = &self.reservation.claims.caches.inner.period;
         let mut changes = period.changes();
         while self.is_valid() {
-            tokio::select! {
-                // Cannot fail: the sender lives as long as the cache.
-                _ = changes.changed() => {}
-                () = period.sleep_until_deadline() => {}
-            }
+            period.wait_for_change(&mut changes).await;
         }
     }
 

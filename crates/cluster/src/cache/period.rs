@@ -4,10 +4,15 @@
 //! whenever other nodes may have acquired this node's keys: when it leaves the cluster, is cut off from it, or joins
 //! after having been fenced (unable to act because it had no lease).
 
+use std::future::poll_fn;
+use std::pin::pin;
 use std::sync::Arc;
+use std::task::Poll;
 
 use arc_swap::ArcSwapOption;
+use parking_lot::Mutex;
 use tokio::sync::watch;
+use tokio_util::task::AbortOnDropHandle;
 
 use crate::Fence;
 
@@ -17,6 +22,8 @@ pub(super) struct ValidityPeriod {
     /// The process's fence. Unset until the cluster is started.
     fence: ArcSwapOption<Fence>,
     number: watch::Sender<u64>,
+    /// Wakes the claim holders when the fence closes, so that thousands of them need not follow every lease renewal.
+    fence_watcher: Mutex<Option<AbortOnDropHandle<()>>>,
 }
 
 impl ValidityPeriod {
@@ -33,7 +40,7 @@ impl ValidityPeriod {
         self.fence.load().as_ref().is_none_or(|fence| fence.is_open())
     }
 
-    /// Returns a receiver that is notified when claims may have become invalid for any reason other than lease expiry.
+    /// Returns a receiver that is notified when claims may have become invalid.
     pub(super) fn changes(&self) -> watch::Receiver<u64> {
         self.number.subscribe()
     }
@@ -44,17 +51,29 @@ impl ValidityPeriod {
         }
     }
 
-    /// Sleeps until the current lease deadline. The lease may have been extended by the time this returns.
-    pub(super) async fn sleep_until_deadline(&self) {
-        match self.fence.load_full() {
-            Some(fence) => fence.sleep_until_deadline().await,
-            None => std::future::pending().await,
-        }
+    /// Waits until `changes` is notified or the node is fenced.
+    ///
+    /// Every poll checks the fence, because after a pause the caller may run before the watcher does.
+    pub(super) async fn wait_for_change(&self, changes: &mut watch::Receiver<u64>) {
+        let mut changed = pin!(changes.changed());
+        poll_fn(|cx| {
+            if !self.is_active() {
+                return Poll::Ready(());
+            }
+            // Cannot fail: the sender lives as long as `self`.
+            changed.as_mut().poll(cx).map(drop)
+        })
+        .await;
     }
 
     pub(super) fn set_fence(&self, fence: &Arc<Fence>) {
         self.fence.store(Some(Arc::clone(fence)));
         self.notify();
+
+        let fence = Arc::clone(fence);
+        let number = self.number.clone();
+        let watcher = tokio::spawn(async move { fence.report_closures(|| number.send_modify(|_| {})).await });
+        *self.fence_watcher.lock() = Some(AbortOnDropHandle::new(watcher));
     }
 
     /// Wakes claim holders so that they recheck their claims.

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
 use tokio::sync::watch;
-use tokio::time::sleep;
+use tokio::time::timeout;
 
 use crate::clock;
 use crate::lease::{Micros, NEVER};
@@ -48,15 +48,21 @@ impl Fence {
         }
     }
 
-    /// Sleeps until the current deadline. On a standalone node, waits until a deadline is set.
-    pub(crate) async fn sleep_until_deadline(&self) {
+    /// Calls `on_closed` whenever the fence has closed, unless it reopens before this task runs. Never returns.
+    pub(crate) async fn report_closures(&self, on_closed: impl Fn()) {
         let mut updates = self.deadline_updates.subscribe();
-        match self.until.load(Ordering::Acquire) {
-            // Cannot fail: the sender lives as long as `self`.
-            ALWAYS => _ = updates.changed().await,
-            until => {
-                let remaining = u64::try_from(until.saturating_sub(clock::now())).unwrap_or(0);
-                sleep(Duration::from_micros(remaining)).await;
+        loop {
+            let until = *updates.borrow_and_update();
+            let remaining = u64::try_from(until.saturating_sub(clock::now())).unwrap_or(0);
+            if remaining == 0 {
+                on_closed();
+            }
+
+            // `changed` cannot fail: the sender lives as long as `self`.
+            if remaining == 0 || until == ALWAYS {
+                let _ = updates.changed().await;
+            } else {
+                let _ = timeout(Duration::from_micros(remaining), updates.changed()).await;
             }
         }
     }
@@ -79,9 +85,13 @@ impl Fence {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
+    use std::cell::Cell;
     use std::sync::Arc;
 
+    use tokio::time::{Instant, sleep};
+
     use super::*;
+    use crate::lease::SECOND;
 
     #[tokio::test]
     async fn fence_closes_at_deadline_and_wakes_waiters_on_open() {
@@ -100,5 +110,42 @@ mod tests {
         fence.open();
         waiting.await.unwrap();
         assert!(fence.is_open());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn closures_are_reported_but_renewals_are_not() {
+        clock::substitute_lease_clock(Some(Instant::now()));
+        let fence = Fence::new();
+        let renew = || fence.open_until(clock::now() + 3 * SECOND);
+        let reports = Cell::new(0);
+        let reports_after = async |seconds| {
+            sleep(Duration::from_secs(seconds)).await;
+            reports.take()
+        };
+
+        let scenario = async {
+            for _ in 0..5 {
+                renew();
+                assert_eq!(reports_after(2).await, 0);
+            }
+            assert!(reports_after(2).await > 0, "the lease has expired");
+            assert_eq!(reports_after(10).await, 0);
+
+            fence.open_until(clock::now() + 60 * SECOND);
+            assert_eq!(reports_after(1).await, 0);
+            renew();
+            assert!(reports_after(4).await > 0, "the shortened lease has expired");
+
+            // A claim holder on another thread may have seen the fence open.
+            renew();
+            fence.close();
+            assert!(reports_after(1).await > 0);
+        };
+        tokio::select! {
+            biased;
+            () = scenario => {}
+            () = fence.report_closures(|| reports.set(reports.get() + 1)) => unreachable!(),
+        }
+        clock::substitute_lease_clock(None);
     }
 }
