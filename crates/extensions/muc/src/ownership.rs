@@ -91,7 +91,8 @@ impl RoomClaim for cluster::Claim {
 
     async fn release(self: Box<Self>) {
         if let Err(error) = Self::release(*self).await {
-            tracing::warn!(target: "muc", ?error, "failed to release room immediately");
+            // The release is retried in the background, and a stopping node's claims end when it leaves.
+            tracing::debug!(target: "muc", ?error, "failed to release room immediately");
         }
     }
 }
