@@ -8,6 +8,9 @@ use std::time::{Duration, Instant};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(30);
+/// A phase fails after this long without progress. Announcing the departure of a whole node's sessions takes about two
+/// million stanzas, and few logins complete meanwhile if all nodes share two cores.
+const STALL_TIMEOUT: Duration = Duration::from_secs(240);
 /// Number of notes to keep. Later problems are usually consequences of the first.
 const MAX_NOTES: usize = 5;
 
@@ -93,7 +96,7 @@ impl<'a> Phase<'a> {
 
     /// Polls until `remaining` is 0. Fails with `problem` if it stops reaching new lows.
     fn wait_for_zero(&mut self, problem: &str, remaining: impl Fn(&Self) -> usize) -> anyhow::Result<()> {
-        let mut watchdog = Watchdog::new();
+        let mut watchdog = Watchdog::with_timeout(STALL_TIMEOUT);
         let mut lowest = usize::MAX;
         let mut printed_at = Instant::now();
         loop {

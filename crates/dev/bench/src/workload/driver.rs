@@ -267,21 +267,27 @@ impl<'a> Driver<'a> {
 pub(crate) struct Watchdog {
     progress: u64,
     changed_at: Instant,
+    timeout: Duration,
 }
 
 impl Watchdog {
     pub(crate) fn new() -> Self {
+        Self::with_timeout(STALL_TIMEOUT)
+    }
+
+    pub(crate) fn with_timeout(timeout: Duration) -> Self {
         Self {
             progress: 0,
             changed_at: Instant::now(),
+            timeout,
         }
     }
 
-    /// Returns whether `progress` has had the same value for [`STALL_TIMEOUT`].
+    /// Returns whether `progress` has had the same value for the whole timeout.
     pub(crate) fn is_stalled(&mut self, progress: u64) -> bool {
         if std::mem::replace(&mut self.progress, progress) != progress {
             self.changed_at = Instant::now();
         }
-        self.changed_at.elapsed() > STALL_TIMEOUT
+        self.changed_at.elapsed() > self.timeout
     }
 }
