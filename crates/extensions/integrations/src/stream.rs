@@ -139,6 +139,8 @@ impl Integrations {
                 // Wakes the webhook tasks whenever new events have been given positions.
                 let new_events = watch::Sender::new(());
                 tokio::select! {
+                    // After a pause, the other branches may be ready although this node is fenced.
+                    biased;
                     () = claim.lost() => {}
                     () = self.run_sequencer(&router, &new_events) => {}
                     () = self.run_webhooks(&new_events) => {}

@@ -270,7 +270,8 @@ impl ComponentStream<'_> {
         let mut claim_lost = claim.lost();
         loop {
             let event = tokio::select! {
-                event = poll_fn(|cx| self.stream.poll_event(cx, Some(&component.queue))) => event,
+                // After a pause, a frame may be ready although this node is fenced.
+                biased;
                 () = &mut claim_lost => return None,
                 () = stopping.cancelled() => {
                     // Flush the shutdown notices that rooms have just sent to their occupants.
@@ -287,6 +288,7 @@ impl ComponentStream<'_> {
                     let text = "another connection has replaced this one, or the component was removed";
                     return Some(Some(StreamError::with_text(StreamCondition::Conflict, text)));
                 }
+                event = poll_fn(|cx| self.stream.poll_event(cx, Some(&component.queue))) => event,
             };
             let result = match event {
                 StreamEvent::Frame(Frame::Close) => return Some(None),
