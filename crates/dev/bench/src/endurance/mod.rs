@@ -61,8 +61,8 @@ pub struct EnduranceArgs {
     /// Residents' one-to-one exchanges per second.
     #[arg(long, default_value_t = 20)]
     rate: u16,
-    /// Residents' room messages per second.
-    #[arg(long, default_value_t = 5)]
+    /// Residents' room messages per second. At a lower rate, the rooms' caches are still filling after the warm-up.
+    #[arg(long, default_value_t = 30)]
     room_rate: u16,
     /// Residents' reconnects per second.
     #[arg(long, default_value_t = 5)]
