@@ -121,6 +121,7 @@ mod regressions {
         resend_after_lost_bounce: "205447",
         lock_during_gap_fill_skips_no_message: "205529",
         full_links_delay_login_into_outage: "205774",
+        login_during_rejoin_keeps_order: "7000268",
     }
 }
 

@@ -148,7 +148,7 @@ fn end_when_active(router: Arc<Router>, session: Arc<Session>, undelivered: VecD
 
         // Only clean up locally. The peers announce the session's end and are responsible for its undelivered messages.
         drop(session.inbox.close_and_take());
-        session.account.in_flight().end_session(session.generation);
+        let released = session.account.in_flight().end_session(session.generation);
         router
             .resync
             .presence
@@ -160,5 +160,9 @@ fn end_when_active(router: Arc<Router>, session: Arc<Session>, undelivered: VecD
             peers.withdraw(session.jid.clone(), session.generation).await;
         }
         session.set_ended(&router);
+        // If this node has rejoined, its peers' replays have stopped at these rows.
+        if has_recovered && !released.is_empty() {
+            router.replayer.spawn_replay(&router, session.account.clone());
+        }
     });
 }

@@ -48,6 +48,8 @@ pub struct ClusterState {
     on_replaced: Notify,
     /// Number of live [`ResyncFence`]s.
     resync_fences: AtomicUsize,
+    /// Number of live [`RejoinGuard`]s.
+    rejoins: AtomicUsize,
     /// Whether every peer has answered this node's [`Frame::Hello`] or is gone.
     is_welcomed: watch::Sender<bool>,
     /// Sessions on other nodes.
@@ -86,6 +88,7 @@ impl ClusterState {
             epoch: AtomicU64::new(0),
             on_replaced: Notify::new(),
             resync_fences: AtomicUsize::new(0),
+            rejoins: AtomicUsize::new(0),
             is_welcomed: watch::Sender::new(true),
             remote_sessions: RemoteSessions::default(),
             storage,
@@ -155,6 +158,17 @@ impl ClusterState {
     pub(super) fn fence_for_resync(&self) -> ResyncFence<'_> {
         self.resync_fences.fetch_add(1, Ordering::AcqRel);
         ResyncFence(self)
+    }
+
+    /// Marks this node as rejoining its cluster until the returned guard is dropped.
+    pub(super) fn begin_rejoin(&self) -> RejoinGuard<'_> {
+        self.rejoins.fetch_add(1, Ordering::AcqRel);
+        RejoinGuard(self)
+    }
+
+    /// Returns whether this node is rejoining its cluster, and has yet to learn which of its sessions were displaced.
+    pub(super) fn is_rejoining(&self) -> bool {
+        self.rejoins.load(Ordering::Acquire) > 0
     }
 
     pub(crate) fn is_resyncing(&self) -> bool {
@@ -386,6 +400,15 @@ impl Drop for ResyncFence<'_> {
     fn drop(&mut self) {
         self.0.resync_fences.fetch_sub(1, Ordering::AcqRel);
         self.0.on_replaced.notify_waiters();
+    }
+}
+
+/// See [`ClusterState::begin_rejoin`].
+pub(super) struct RejoinGuard<'a>(&'a ClusterState);
+
+impl Drop for RejoinGuard<'_> {
+    fn drop(&mut self) {
+        self.0.rejoins.fetch_sub(1, Ordering::AcqRel);
     }
 }
 

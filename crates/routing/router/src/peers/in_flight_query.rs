@@ -1,7 +1,8 @@
 //! Queries peers for the message log rows that they have in flight, and notifies them when rows are released.
 //!
 //! A peer also reports the rows that it has forwarded elsewhere. If their target session has ended, they are about to
-//! be given back, so the querying node waits in order to deliver them ahead of later rows.
+//! be given back, so the querying node waits in order to deliver them ahead of later rows. It also waits if the peer's
+//! own sessions may be about to give rows back.
 //!
 //! Terms such as *row*, *replay* and *generation* are defined in the `peers` module.
 
@@ -19,7 +20,7 @@ use super::{
     flush_status::REQUEST_TIMEOUT,
     frame::{Frame, MessageOutcome, RowsInFlight},
 };
-use crate::{Account, Forwarder};
+use crate::{Account, Forwarder, throttled_stanzas::is_sending_backlog};
 
 /// Age beyond which a replay no longer waits for a row that is in transit.
 const MAX_TRANSIT_AGE: Duration = Duration::from_secs(60);
@@ -27,7 +28,8 @@ const MAX_TRANSIT_AGE: Duration = Duration::from_secs(60);
 /// The response to [`RowsInFlight`].
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct InFlightReply {
-    /// Whether the node's acks are committed. If not, its clients may already have received any of the rows.
+    /// Whether the node's acks are committed. If not, its clients may already have received any of the rows. At best
+    /// [`FlushStatus::Unknown`] if the node may be about to give rows back.
     flush_status: FlushStatus,
     /// The rows that the node has in flight, each with the nodes that it was forwarded to. That list is empty if a
     /// session on the responding node holds the row.
@@ -100,18 +102,39 @@ impl Forwarder {
     pub(super) async fn local_rows_in_flight(&self, node: u64, account: &str, rows: &[i64]) -> InFlightReply {
         let may_yield = node < self.cluster_state.me();
         let mut held_rows = Vec::new();
+        let mut best_status = FlushStatus::All;
         if let Some(account) = self.accounts.get_cached(account) {
-            for row in rows {
-                let sent_to = account
-                    .in_flight()
-                    .handle_lock_request(LogId::from_raw(*row), may_yield);
-                held_rows.extend(sent_to.map(|sent_to| (*row, sent_to)));
+            for &raw in rows {
+                let row = LogId::from_raw(raw);
+                // Check this first, because a row that is given back in between would appear to be firmly held.
+                let may_give_back = self.may_give_back(&account, row);
+                if let Some(sent_to) = account.in_flight().handle_lock_request(row, may_yield) {
+                    held_rows.push((raw, sent_to));
+                    if may_give_back {
+                        // `Soon` would count as progress, and so extend the querying node's wait indefinitely.
+                        best_status = FlushStatus::Unknown;
+                    }
+                }
             }
         }
         InFlightReply {
-            flush_status: self.flush_with_deadline().await,
+            flush_status: self.flush_with_deadline().await.max(best_status),
             rows: held_rows,
         }
+    }
+
+    /// Returns whether this node's hold on a row is likely to end without a delivery. A replay that skipped the row would
+    /// let newer messages overtake it.
+    fn may_give_back(&self, account: &Account, row: LogId) -> bool {
+        // The clients of a node that was cut off may have logged in again elsewhere, which it learns only as it rejoins.
+        if self.cluster_state.is_rejoining() || !self.cluster_state.is_active() {
+            return true;
+        }
+        self.directory.sessions(account.jid.as_str()).iter().any(|session| {
+            let is_closing = session.inbox.is_closed() || session.inbox.is_ending();
+            // A throttled backlog can delay the teardown for minutes.
+            is_closing && !is_sending_backlog(session) && account.in_flight().is_held_by(row, session.generation)
+        })
     }
 
     /// Notifies a row's origins of its release, once pending acks are committed.

@@ -165,6 +165,7 @@ impl Router {
         }
         // An active standalone node is up to date. Any other node may have been paused or cut off.
         let is_up_to_date = self.cluster_state().is_standalone() && self.is_active();
+        let rejoin = (!is_up_to_date).then(|| self.cluster_state().begin_rejoin());
         let fence = (!is_up_to_date).then(|| self.cluster_state().fence_for_resync());
         self.sequencer.reset(self, peers.clone(), !is_up_to_date);
         if !self.cluster_state().is_standalone() || !undelivered.is_empty() {
@@ -214,6 +215,7 @@ impl Router {
                 }
             })
             .await;
+        drop(rejoin);
 
         self.membership.resync_sessions(self);
         for (node, frames) in undelivered {

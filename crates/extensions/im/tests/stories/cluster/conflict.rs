@@ -345,7 +345,7 @@ async fn rejected_login_over_limit_leaves_no_directory_entry() {
 
 /// Stalls the resync for as long as its mutex is locked.
 #[derive(Default)]
-struct ResyncGate(tokio::sync::Mutex<()>);
+pub(crate) struct ResyncGate(pub(crate) tokio::sync::Mutex<()>);
 
 #[async_trait]
 impl ResyncHandler for ResyncGate {

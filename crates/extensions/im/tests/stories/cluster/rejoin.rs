@@ -2,13 +2,15 @@
 
 #![allow(clippy::unwrap_used)]
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use protocol::{StreamCondition, StreamError};
-use router::SessionEntry;
+use router::{ClientInfo, ConflictPolicy, SessionEntry};
+use storage::Invalidation;
 use testkit::{test_cluster::ClusterHarness, test_router::jid, wait::until};
 
 use crate::cluster::{
+    conflict::ResyncGate,
     offline::{ids, numbered, pin_sequencer, romeo_and_juliet, with_remote_sequencer},
     order::receives,
 };
@@ -200,5 +202,87 @@ async fn resumption_that_fails_during_rejoin_loses_no_message() {
     juliet.session.ended().await;
     let mut juliet = cluster.harness(3).client("juliet@localhost/balcony").await;
     juliet.sends("<presence/>").await;
+    assert_eq!(receives(&cluster, &mut juliet, 1).await, ["1"]);
+}
+
+/// The rejoining node still has the client's previous session, which holds the first message until it is displaced.
+#[tokio::test]
+async fn login_during_rejoin_waits_for_messages_of_its_previous_session() {
+    let (cluster, mut romeo, previous) = with_remote_sequencer(2).await;
+    romeo.sends(&numbered(1)).await;
+    cluster.settle().await;
+    cluster.expel(2).await;
+
+    cluster.fail_session_publications(2, u32::MAX);
+    let log_in = async {
+        until(|| cluster.harness(2).router.is_active()).await;
+        let harness = cluster.harness(1);
+        let account = harness.account("juliet@localhost").await;
+        let client = ClientInfo {
+            bound_at: storage::time(600_000_000),
+            ..previous.session.client.clone()
+        };
+        let full = previous.session.jid.clone();
+        let bound = harness.router.bind(&account, full, client, ConflictPolicy::Kick).await;
+        let mut juliet = harness.client_for_session(bound.unwrap());
+        juliet.sends("<presence/>").await;
+        romeo.sends(&numbered(2)).await;
+        cluster.settle().await;
+        cluster.fail_session_publications(2, 0);
+        juliet
+    };
+    let ((), mut juliet) = tokio::join!(cluster.join(2), log_in);
+    cluster.settle().await;
+    assert!(previous.session.inbox.is_closed(), "the login should displace it");
+    previous.drop_connection().await;
+
+    assert_eq!(receives(&cluster, &mut juliet, 2).await, ["1", "2"]);
+}
+
+#[tokio::test]
+async fn login_waits_for_messages_of_session_that_is_ending_on_peer() {
+    for is_fenced in [false, true] {
+        let (cluster, mut romeo, previous) = with_remote_sequencer(2).await;
+        romeo.sends(&numbered(1)).await;
+        cluster.settle().await;
+
+        match is_fenced {
+            true => cluster.fence(2, true),
+            false => previous.session.close(StreamCondition::ConnectionTimeout.into()),
+        }
+        let mut juliet = cluster.harness(1).client("juliet@localhost/garden").await;
+        juliet.sends("<presence/>").await;
+        romeo.sends(&numbered(2)).await;
+        cluster.settle().await;
+        previous.drop_connection().await;
+        cluster.fence(2, false);
+
+        let received = receives(&cluster, &mut juliet, 2).await;
+        assert_eq!(received, ["1", "2"], "fenced: {is_fenced}");
+    }
+}
+
+/// The session's teardown is deferred until its node is active, by which time the client has logged in elsewhere.
+#[tokio::test]
+async fn messages_of_session_that_ended_while_fenced_reach_its_successor() {
+    let (cluster, mut romeo, previous) = romeo_and_juliet(2).await;
+    romeo.sends(&numbered(1)).await;
+    cluster.settle().await;
+    cluster.fence(2, true);
+    cluster.expel(2).await;
+    previous.drop_connection().await;
+
+    let mut juliet = cluster.harness(1).client("juliet@localhost/balcony").await;
+    let gate = Arc::new(ResyncGate::default());
+    let stall = gate.0.lock().await;
+    let context = cluster.harness(2).router.context();
+    context.resync().register(gate.clone());
+    context.resync().request(Invalidation::Everything);
+    let log_in = async {
+        juliet.sends("<presence/>").await;
+        drop(stall);
+    };
+    tokio::join!(biased; cluster.join(2), log_in);
+
     assert_eq!(receives(&cluster, &mut juliet, 1).await, ["1"]);
 }
