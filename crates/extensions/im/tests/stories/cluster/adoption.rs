@@ -17,6 +17,8 @@ use testkit::{
 };
 use tokio::time::{sleep, timeout};
 
+use crate::cluster::{offline::pin_sequencer, order::receives};
+
 const ROOM: &str = "coven@conference.localhost";
 const ENABLE: &str = "<iq type='set' id='e'><enable xmlns='urn:xmpp:push:0' jid='push.example' node='n'/></iq>";
 
@@ -154,6 +156,57 @@ async fn session_that_outlives_its_copy_is_told_to_rejoin_before_any_newer_room_
     let is_removal = |xml: &&String| xml.contains("code='110'") && xml.contains("code='333'");
     assert!(!received.iter().any(|xml| xml.contains("newer")), "{received:#?}");
     assert_eq!(received.iter().filter(is_removal).count(), 1, "{received:#?}");
+}
+
+/// The original session ends silently when its node rejoins, but its unacknowledged messages must not be stranded.
+#[tokio::test]
+async fn login_receives_messages_of_session_that_yields_to_its_copy() {
+    let message = |id: u32| format!("<message type='chat' id='{id}' to='juliet@localhost'><body>hi</body></message>");
+    for is_hibernating in [false, true] {
+        for login_node in [1, 2] {
+            let case = format!("hibernating: {is_hibernating}, login on node {login_node}");
+            let cluster = ClusterHarness::open(3).await;
+            pin_sequencer(&cluster, 1).await;
+            let mut romeo = cluster.harness(1).online("romeo@localhost/orchard").await;
+            let mut original = cluster.harness(3).online("juliet@localhost/phone").await;
+            original.sends(ENABLE).await;
+            cluster.settle().await;
+            let owner = &cluster.harness(3).router;
+            Devices::from_router(owner).set_resumable(owner, &original.session, "stream", 3600);
+            Devices::from_router(owner).flush_records(owner).await;
+            romeo.sends(&message(1)).await;
+            cluster.settle().await;
+            if is_hibernating {
+                owner.on_disconnected(&original.session);
+            }
+            cluster.expel(3).await;
+            cluster.settle().await;
+
+            let adopter = cluster.harness(1).router.clone();
+            tokio::spawn(async move { Devices::from_router(&adopter).hibernator.adopt_sessions(&adopter).await });
+            let directory = cluster.harness(1).router.directory();
+            until(|| directory.find(&original.session.jid).is_some()).await;
+            cluster.settle().await;
+
+            cluster.fail_session_publications(3, u32::MAX);
+            let log_in = async {
+                until(|| owner.is_active()).await;
+                let mut tablet = cluster.harness(login_node).client("juliet@localhost/tablet").await;
+                tablet.sends("<presence/>").await;
+                cluster.settle().await;
+                romeo.sends(&message(2)).await;
+                cluster.settle().await;
+                cluster.fail_session_publications(3, 0);
+                tablet
+            };
+            let ((), mut tablet) = tokio::join!(cluster.join(3), Box::pin(log_in));
+            cluster.settle().await;
+            assert!(original.session.inbox.is_closed(), "it should yield; {case}");
+            original.drop_connection().await;
+
+            assert_eq!(receives(&cluster, &mut tablet, 2).await, ["1", "2"], "{case}");
+        }
+    }
 }
 
 /// Joins the room with a session that is stored in the database.

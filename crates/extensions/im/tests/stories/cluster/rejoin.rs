@@ -7,7 +7,12 @@ use std::{sync::Arc, time::Duration};
 use protocol::{StreamCondition, StreamError};
 use router::{ClientInfo, ConflictPolicy, SessionEntry};
 use storage::Invalidation;
-use testkit::{test_cluster::ClusterHarness, test_router::jid, wait::until};
+use testkit::{
+    test_cluster::ClusterHarness,
+    test_rooms::{accept_defaults, join},
+    test_router::jid,
+    wait::until,
+};
 
 use crate::cluster::{
     conflict::ResyncGate,
@@ -260,6 +265,50 @@ async fn login_waits_for_messages_of_session_that_is_ending_on_peer() {
         let received = receives(&cluster, &mut juliet, 2).await;
         assert_eq!(received, ["1", "2"], "fenced: {is_fenced}");
     }
+}
+
+/// Such a session can take minutes to end, which is too long to hold back the account's newer messages.
+#[tokio::test]
+async fn login_does_not_wait_for_session_that_is_sending_throttled_stanzas() {
+    const ROOM: &str = "coven@conference.localhost";
+    let (cluster, mut romeo, mut previous) = with_remote_sequencer(2).await;
+    let settings = muc::Settings {
+        user_rate: 1,
+        ..muc::Settings::default()
+    };
+    let _rooms = cluster.serve_rooms(settings).await;
+    previous.sends(&join(&format!("{ROOM}/juliet"))).await;
+    cluster.settle().await;
+    previous.sends(&accept_defaults(ROOM)).await;
+    romeo.sends(&numbered(1)).await;
+    cluster.settle().await;
+    let message = format!("<message type='groupchat' to='{ROOM}'><body>hi</body></message>");
+    for _ in 0..60 {
+        previous.sends_without_waiting(&message).await;
+    }
+    let session = previous.session.clone();
+    until(|| session.is_throttled()).await;
+
+    let log_in = async {
+        let mut juliet = cluster.harness(1).client("juliet@localhost/garden").await;
+        juliet.sends("<presence/>").await;
+        let newer = "<message type='chat' id='2' to='juliet@localhost/garden'><body>2</body></message>";
+        romeo.sends(newer).await;
+        // `settle` would wait for the backlog.
+        let mut received = Vec::new();
+        while received.is_empty() {
+            cluster.deliver_frames().await;
+            tokio::task::yield_now().await;
+            received = ids(&mut juliet);
+        }
+        assert_eq!(received, ["2"]);
+        assert!(session.is_throttled(), "the backlog should still be draining");
+        session.close(StreamCondition::PolicyViolation.into());
+        juliet
+    };
+    let ((), mut juliet) = tokio::join!(biased; previous.drop_connection(), Box::pin(log_in));
+
+    assert_eq!(receives(&cluster, &mut juliet, 1).await, ["1"]);
 }
 
 /// The session's teardown is deferred until its node is active, by which time the client has logged in elsewhere.
