@@ -58,7 +58,8 @@ async fn twelve_nodes_fit_default_postgresql_limits() -> Result<()> {
     let names = names(96);
     let names: Vec<_> = names.iter().map(String::as_str).collect();
     fleet.add_accounts(&names)?;
-    fleet.enable(1)?;
+    // `cluster enable` stops waiting after ten seconds, which twelve nodes on one busy machine can exceed.
+    fleet.set_enabled(1, true)?;
     fleet.wait_members(12, 2 * TIMEOUT).await?;
     log_in_and_out(&fleet, &names, 0).await?;
     all_exchange_messages(&mut fleet.log_in_all(&names[..12]).await?).await?;
