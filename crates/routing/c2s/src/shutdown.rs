@@ -11,9 +11,9 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::Server;
 
-/// Number of clients disconnected per batch. Together with [`BATCH_INTERVAL`], this caps reconnections at 2,500 per
-/// second so that the other nodes can keep up.
-const BATCH_SIZE: usize = 50;
+/// Number of clients disconnected per batch, unless the shutdown timeout requires more. Together with
+/// [`BATCH_INTERVAL`], this limits reconnections to 2,500 per second so that the other nodes can keep up.
+const MIN_BATCH_SIZE: usize = 50;
 /// Delay between batches.
 const BATCH_INTERVAL: Duration = Duration::from_millis(20);
 /// Timeout for forwarding the last stanzas to sessions that have moved.
@@ -71,10 +71,18 @@ impl Server {
     /// Gives up if no stream has moved or ended for `stall_timeout`, since the remaining clients have probably gone
     /// offline unnoticed.
     async fn hand_over_sessions(&self, stall_timeout: Duration, deadline: Instant) {
-        for batch in self.router.directory().all().chunks(BATCH_SIZE) {
+        let sessions = self.router.directory().all();
+        // Leave half of the time for the last clients to resume.
+        let disconnect_time = deadline.saturating_duration_since(Instant::now()) / 2;
+        for batch in sessions.chunks(batch_size(sessions.len(), disconnect_time)) {
+            // On an overloaded node, the pauses take longer than requested.
+            if Instant::now() >= deadline {
+                break;
+            }
             batch.iter().for_each(|session| session.inbox.notify());
             sleep(BATCH_INTERVAL).await;
         }
+        drop(sessions);
         self.streams.close();
         let mut remaining = self.streams.len();
         let mut changed_at = Instant::now();
@@ -100,7 +108,26 @@ impl Server {
     }
 }
 
+/// Returns how many clients to disconnect per batch so that all of them are disconnected within `duration`.
+fn batch_size(sessions: usize, duration: Duration) -> usize {
+    let batches = usize::try_from(duration.as_millis() / BATCH_INTERVAL.as_millis()).unwrap_or(usize::MAX);
+    sessions.div_ceil(batches.max(1)).max(MIN_BATCH_SIZE)
+}
+
 /// Returns the stream error sent at shutdown.
 pub(crate) fn shutting_down() -> StreamError {
     StreamError::with_text(StreamCondition::SystemShutdown, "the server is shutting down")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn batches_grow_only_when_time_is_short() {
+        assert_eq!(batch_size(0, Duration::ZERO), MIN_BATCH_SIZE);
+        assert_eq!(batch_size(10_000, Duration::from_secs(5)), MIN_BATCH_SIZE);
+        assert_eq!(batch_size(100_000, Duration::from_secs(5)), 400);
+        assert_eq!(batch_size(100_000, Duration::ZERO), 100_000);
+    }
 }
