@@ -74,6 +74,8 @@ struct Archive {
     anchor: Option<String>,
     /// Whether the catch-up has finished. Until then, a live message must not move the anchor past a gap.
     is_current: bool,
+    /// Whether the client is joining the room again, after a removal or an error.
+    is_rejoining: bool,
 }
 
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -301,7 +303,8 @@ impl Clients {
         for seat in 0..ROOM_SIZE {
             self.learn(session, Fact::Occupant { slot, seat }, false);
         }
-        self.archive(session, Some(room)).is_current = false;
+        let archive = self.archive(session, Some(room));
+        (archive.is_current, archive.is_rejoining) = (false, true);
         let join = self.capabilities.join(room, self.population.account_of(session));
         self.delay(session, RETRY_DELAY, join, None);
     }
@@ -456,7 +459,12 @@ impl Clients {
         }
         // The subject completes a join (XEP-0045 §7.2.15).
         scan::element(message, b"subject")?;
-        if !self.archive(link.session, Some(room)).is_current {
+        let archive = self.archive(link.session, Some(room));
+        if std::mem::take(&mut archive.is_rejoining) {
+            // A catch-up that finished after the removal does not cover the time since.
+            archive.is_current = false;
+        }
+        if !archive.is_current {
             self.request_catch_up(Some(room), link);
         }
         Some(Kind::RoomSubject)
