@@ -10,8 +10,9 @@ use std::path::Path;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
-/// Timeout for the nodes to form a cluster or replicate sessions.
-const TIMEOUT: Duration = Duration::from_secs(60);
+/// Timeout for the nodes to form a cluster or replicate sessions. In `bench scale`, a node starts on a saturated machine
+/// and must fetch a snapshot with 100,000 sessions.
+const TIMEOUT: Duration = Duration::from_secs(300);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Default TLS mode for client connections.

@@ -103,15 +103,13 @@ impl ScaleArgs {
             database: Some(postgres.pid()),
             ..nodes.processes()
         };
-        let mut generators = self.log_in(&addresses, &processes).context("login")?;
-        self.idle(&mut generators, &processes).context("idle")?;
-        self.hold(&mut generators, &processes).context("steady traffic")?;
+        let mut generators = report_failure("login", self.log_in(&addresses, &processes))?;
+        report_failure("idle", self.idle(&mut generators, &processes))?;
+        report_failure("steady traffic", self.hold(&mut generators, &processes))?;
 
         let leader = nodes.leader()?;
-        self.kill(leader, &mut nodes, &mut generators)
-            .context("leader killed")?;
-        self.roll(leader, &mut nodes, &mut generators)
-            .context("rolling restart")?;
+        report_failure("leader killed", self.kill(leader, &mut nodes, &mut generators))?;
+        report_failure("rolling restart", self.roll(leader, &mut nodes, &mut generators))?;
 
         println!("No acknowledged message was lost, and no bystander was disconnected.");
         println!("Hearth {}\n{}", nodes.setups()[0].version()?, machine::description());
@@ -234,11 +232,13 @@ impl ScaleArgs {
                 node: addresses[index],
                 destinations: vec![addresses[empty]],
             })?;
+            eprintln!("stopping node {}", index + 1);
             let stopped_at = Instant::now();
             nodes.terminate(index);
             phase.wait_until_converged()?;
             let recovery = stopped_at.elapsed();
 
+            eprintln!("starting node {}", index + 1);
             nodes.restart(index)?;
             empty = index;
             phase.run_for(LEAD_TIME)?;
@@ -259,6 +259,13 @@ impl ScaleArgs {
         phase.run_for(LEAD_TIME)?;
         Ok(phase)
     }
+}
+
+/// Prints a phase's error immediately, because stopping the nodes takes minutes and logs warnings of its own.
+fn report_failure<T>(phase: &'static str, result: anyhow::Result<T>) -> anyhow::Result<T> {
+    result
+        .context(phase)
+        .inspect_err(|error| eprintln!("{error:#}\nstopping all processes"))
 }
 
 /// Renders how busy the nodes and the database were.

@@ -108,7 +108,15 @@ impl<'a> Phase<'a> {
 
             if printed_at.elapsed() >= PROGRESS_INTERVAL {
                 printed_at = Instant::now();
-                eprintln!("still waiting: {count} {problem}");
+                let Status {
+                    failed_logins,
+                    errors,
+                    rejoins,
+                    ..
+                } = self.status;
+                eprintln!(
+                    "still waiting: {count} {problem} ({failed_logins} failed logins, {errors} errors, {rejoins} rejoins)"
+                );
             }
             lowest = lowest.min(count);
             if watchdog.is_stalled(lowest as u64) {
