@@ -10,7 +10,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(30);
 /// A phase fails after this long without progress. Announcing the departure of a whole node's sessions takes about two
 /// million stanzas, and few logins complete meanwhile if all nodes share two cores.
-const STALL_TIMEOUT: Duration = Duration::from_secs(240);
+const STALL_TIMEOUT: Duration = Duration::from_secs(600);
 /// Number of notes to keep. Later problems are usually consequences of the first.
 const MAX_NOTES: usize = 5;
 
