@@ -204,7 +204,7 @@ async fn fetch_initial_presence(cx: &Context, session: &Arc<Session>) {
             send_to_session(session, copy_addressed_to(&presence, &session.jid));
         }
     }
-    cx.send_to_nodes(PRESENCE_FEATURE, [&session.account.jid], &probe(&session.jid));
+    cx.send_probe_to_nodes(PRESENCE_FEATURE, [&session.account.jid], &probe(&session.jid));
     fetch_presence(cx, session, &cx.watched_jids(&session.account)).await;
 }
 
@@ -222,7 +222,7 @@ fn exchange_presence_with_peers(cx: &Context, session: &Session) {
     cx.send_presence_to_nodes(&presence, &audience);
     let mut probe_targets = cx.watched_jids(account);
     probe_targets.insert(account.jid.clone());
-    cx.send_to_nodes(PRESENCE_FEATURE, &probe_targets, &probe(&session.jid));
+    cx.send_probe_to_nodes(PRESENCE_FEATURE, &probe_targets, &probe(&session.jid));
 }
 
 /// Responds to a probe from any node with the presence of the account's local sessions, if the sender may see it. A

@@ -201,7 +201,7 @@ impl AffectedAccount<'_> {
             let former_viewers = session.viewers.take(&changes.removed_watchers);
             cx.broadcast_presence(&unavailable(&session.jid), former_viewers).await;
             if session.priority().is_some() {
-                cx.send_to_nodes(PRESENCE_FEATURE, &changes.newly_watched, &probe(&session.jid));
+                cx.send_probe_to_nodes(PRESENCE_FEATURE, &changes.newly_watched, &probe(&session.jid));
             }
         }
     }

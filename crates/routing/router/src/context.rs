@@ -525,6 +525,23 @@ impl Context {
         self.router.forwarder.send_to_nodes(feature, accounts, stanza);
     }
 
+    /// Like [`Self::send_to_nodes`], for a presence probe. It also reaches the peers whose sessions have announced
+    /// themselves but are not in this node's session directory yet.
+    pub fn send_probe_to_nodes<'a>(
+        &self,
+        feature: &str,
+        accounts: impl IntoIterator<Item = &'a Jid> + Clone,
+        probe: &Stanza,
+    ) {
+        // In this order, a session whose entry arrives between the two steps is probed twice instead of not at all.
+        for (node, account) in self.resync().presence.unlisted_nodes(self, accounts.clone()) {
+            self.router
+                .forwarder
+                .send_feature_message(node, feature, account, probe);
+        }
+        self.send_to_nodes(feature, accounts, probe);
+    }
+
     /// Calls [`Feature::on_peer_message`](crate::Feature::on_peer_message) on every node with a resource of the
     /// account, including this one, so that one handler serves all resources. Waits only for this node.
     pub async fn send_to_account_nodes(&self, feature: &str, account: &Jid, stanza: Stanza) {

@@ -185,7 +185,7 @@ pub(crate) async fn fetch_presence(cx: &Context, session: &Session, contacts: &H
             }
         }
     }
-    cx.send_to_nodes(PRESENCE_FEATURE, contacts, &probe(&session.jid));
+    cx.send_probe_to_nodes(PRESENCE_FEATURE, contacts, &probe(&session.jid));
 }
 
 /// Builds a presence probe with no recipient.

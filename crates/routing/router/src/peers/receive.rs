@@ -289,6 +289,13 @@ impl Inbound {
                 .set_announced_unavailable(from, node, is_sender_unavailable);
         }
         let cx = router.context();
+        if is_available
+            && let Some(from) = &stanza.from
+            && !from.is_bare()
+            && cx.hosts().contains(from.domain())
+        {
+            cx.resync().presence.on_arrival(&cx, node, from);
+        }
         for to in to.iter().filter_map(|to| self.recipient_jid(to)) {
             // Unlike a contact's presence, room presence and join errors cannot be fetched again.
             if !to.is_bare()

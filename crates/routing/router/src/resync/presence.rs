@@ -4,7 +4,7 @@
 //! because a block, an unsubscription or a change to invisibility was never announced.
 
 use std::{
-    collections::{BTreeMap, HashMap, HashSet},
+    collections::{BTreeMap, BTreeSet, HashMap, HashSet},
     mem::take,
     sync::{Arc, atomic::Ordering},
     time::Duration,
@@ -58,6 +58,20 @@ struct Ended {
 }
 
 impl OwedPresence {
+    /// See [`EarlyPresence::on_arrival`].
+    pub(crate) fn on_arrival(&self, cx: &Context, node: u64, session: &Jid) {
+        self.early.on_arrival(cx, node, session);
+    }
+
+    /// See [`EarlyPresence::unlisted_nodes`].
+    pub(crate) fn unlisted_nodes<'a>(
+        &self,
+        cx: &Context,
+        accounts: impl IntoIterator<Item = &'a Jid>,
+    ) -> BTreeSet<(u64, &'a Jid)> {
+        self.early.unlisted_nodes(cx, accounts)
+    }
+
     pub(crate) fn on_available(&self, cx: &Context, node: u64, session: &Jid, viewer: &Session) {
         self.early.on_available(cx, node, session);
 

@@ -5,6 +5,7 @@ mod archive;
 mod blocklist;
 mod chat;
 mod clock_steps;
+mod concurrent_logins;
 mod conflict;
 mod contacts;
 mod gap_priorities;

@@ -1,0 +1,105 @@
+//! Sessions that become available at the same time see each other, even if a node's session directory is behind.
+
+use protocol::{Kind, PresenceType};
+use testkit::{test_cluster::ClusterHarness, test_router::Client};
+
+const VIEWER: &str = "juliet@localhost/desk";
+
+/// Why the viewer receives the sender's presence.
+#[derive(Clone, Copy, Debug)]
+enum Relation {
+    MutualSubscription,
+    OneWaySubscription,
+    SameAccount,
+}
+
+/// What the viewer's node lists for the sender's full JID.
+#[derive(Clone, Copy, Debug)]
+enum Listing {
+    Nothing,
+    PredecessorOnAnotherNode,
+}
+
+/// The viewer's state when the sender's presence arrives.
+#[derive(Clone, Copy, Debug)]
+enum Viewer {
+    NotYetAvailable,
+    AboutToBecomeUnavailable,
+}
+
+#[tokio::test]
+async fn initial_presence_fetches_sessions_that_the_directory_does_not_list_yet() {
+    for relation in [
+        Relation::MutualSubscription,
+        Relation::OneWaySubscription,
+        Relation::SameAccount,
+    ] {
+        for listing in [Listing::Nothing, Listing::PredecessorOnAnotherNode] {
+            for viewer in [Viewer::NotYetAvailable, Viewer::AboutToBecomeUnavailable] {
+                let received = presence_from_unlisted_sender(relation, listing, viewer).await;
+                let expected = [Kind::Presence(PresenceType::Available)];
+                assert_eq!(received, expected, "{relation:?}, {listing:?}, {viewer:?}");
+            }
+        }
+    }
+}
+
+/// Returns what the viewer on node 2 receives from the sender on node 1 after sending initial presence.
+async fn presence_from_unlisted_sender(relation: Relation, listing: Listing, state: Viewer) -> Vec<Kind> {
+    let cluster = ClusterHarness::open(3).await;
+    let sender_jid = set_up(&cluster, relation).await;
+    let predecessor = match listing {
+        Listing::Nothing => None,
+        Listing::PredecessorOnAnotherNode => Some(cluster.harness(3).online(sender_jid).await),
+    };
+    let mut viewer = match state {
+        Viewer::NotYetAvailable => cluster.harness(2).client(VIEWER).await,
+        Viewer::AboutToBecomeUnavailable => cluster.harness(2).online(VIEWER).await,
+    };
+    cluster.settle().await;
+
+    cluster.delay_directory(2);
+    if let Some(predecessor) = predecessor {
+        predecessor.leaves().await;
+        cluster.settle().await;
+    }
+    let sender = cluster.harness(1).online(sender_jid).await;
+    cluster.settle().await;
+    if matches!(state, Viewer::AboutToBecomeUnavailable) {
+        viewer.sends("<presence type='unavailable'/>").await;
+    }
+    viewer.skips();
+
+    viewer.sends("<presence/>").await;
+    cluster.settle().await;
+    cluster.catch_up_directory(2);
+    cluster.settle().await;
+
+    presence_from(&mut viewer, &sender)
+}
+
+fn presence_from(viewer: &mut Client, sender: &Client) -> Vec<Kind> {
+    std::iter::from_fn(|| viewer.next_stanza())
+        .filter(|stanza| stanza.from.as_ref() == Some(&sender.session.jid))
+        .map(|stanza| stanza.kind)
+        .collect()
+}
+
+/// Creates the subscriptions, and returns the sender's full JID.
+async fn set_up(cluster: &ClusterHarness, relation: Relation) -> &'static str {
+    if matches!(relation, Relation::SameAccount) {
+        return "juliet@localhost/phone";
+    }
+
+    let harness = cluster.harness(1);
+    harness.make_contacts("juliet@localhost", "romeo@localhost").await;
+    if matches!(relation, Relation::OneWaySubscription) {
+        let mut romeo = harness.client("romeo@localhost/unsubscribing").await;
+        romeo
+            .sends("<presence type='unsubscribe' to='juliet@localhost'/>")
+            .await;
+        romeo.leaves().await;
+    }
+    cluster.settle().await;
+    "romeo@localhost/orchard"
+}
