@@ -104,6 +104,7 @@ impl Feature for Roster {
     async fn profile_resynced(&self, cx: &Context, account: &Arc<Account>, before: &Profile) {
         push_order::push_differences(cx, account, before).await;
         audience::update_watchers(cx, account, before).await;
+        audience::fetch_newly_watched(cx, account, before).await;
     }
 
     /// Pushes a roster change made on another node.

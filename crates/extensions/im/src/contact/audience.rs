@@ -3,7 +3,7 @@
 use std::{collections::HashSet, sync::Arc};
 
 use protocol::{Jid, Kind, PresenceType, Stanza};
-use router::{Account, Context, Delivery, Gap, Profile, Session};
+use router::{Account, Contact, Context, Delivery, Gap, Profile, Session};
 
 use crate::VcardAudience;
 
@@ -166,6 +166,25 @@ pub(crate) async fn update_watchers(cx: &Context, account: &Account, before: &Pr
             session.viewers.add(&shown);
             cx.broadcast_presence(&presence, shown.clone()).await;
         }
+    }
+}
+
+/// Fetches the presence of the contacts that have approved the account's subscription since `before`. The presence that
+/// follows an approval (RFC 6121 §3.1.5) can be missed along with the roster push.
+pub(crate) async fn fetch_newly_watched(cx: &Context, account: &Account, before: &Profile) {
+    let Some(profile) = account.loaded_profile() else {
+        return;
+    };
+    let is_subscribed = |profile: &Profile, jid: &Jid| {
+        profile
+            .contacts()
+            .get(jid.as_str())
+            .is_some_and(Contact::has_subscription_to)
+    };
+    let mut contacts = cx.watched_jids(account);
+    contacts.retain(|jid| is_subscribed(profile, jid) && !is_subscribed(before, jid));
+    for session in available_sessions(cx, &account.jid) {
+        fetch_presence(cx, &session, &contacts).await;
     }
 }
 

@@ -1,7 +1,10 @@
 //! Sessions that become available at the same time see each other, even if a node's session directory is behind.
 
+use std::time::Duration;
+
 use protocol::{Kind, PresenceType};
 use testkit::{test_cluster::ClusterHarness, test_router::Client};
+use tokio::time::{sleep, timeout};
 
 const VIEWER: &str = "juliet@localhost/desk";
 
@@ -42,6 +45,37 @@ async fn initial_presence_fetches_sessions_that_the_directory_does_not_list_yet(
             }
         }
     }
+}
+
+#[tokio::test]
+async fn approval_reaches_a_session_that_the_directory_does_not_list_yet() {
+    let cluster = ClusterHarness::open(2).await;
+    let mut romeo = cluster.harness(1).online("romeo@localhost/orchard").await;
+    let mut phone = cluster.harness(1).client("juliet@localhost/phone").await;
+    phone.sends("<presence type='subscribe' to='romeo@localhost'/>").await;
+    phone.leaves().await;
+    cluster.settle().await;
+
+    cluster.delay_directory(1);
+    let mut viewer = cluster.harness(2).online(VIEWER).await;
+    romeo.sends("<presence type='subscribed' to='juliet@localhost'/>").await;
+    cluster.settle().await;
+    cluster.catch_up_directory(1);
+    for harness in cluster.harnesses() {
+        let cx = harness.router.context();
+        cx.resync().run(&cx).await.expect("database call should succeed");
+        cluster.settle().await;
+    }
+
+    // The resync first gives the notification some time to arrive.
+    let shown = async {
+        while !presence_from(&mut viewer, &romeo).contains(&Kind::Presence(PresenceType::Available)) {
+            sleep(Duration::from_millis(10)).await;
+            cluster.settle().await;
+        }
+    };
+    let shown = timeout(Duration::from_secs(20), shown).await;
+    shown.expect("the new contact's presence should arrive");
 }
 
 /// Returns what the viewer on node 2 receives from the sender on node 1 after sending initial presence.
