@@ -5,7 +5,7 @@
 //! clients make to its PEP nodes.
 //!
 //! Other cluster nodes forward the stanza to the writer, which responds to the sender directly. They handle it
-//! themselves only if the request is server-generated, is too large to forward, or the writer is gone.
+//! themselves only if the request is server-generated, is too large to forward, or the writer is leaving or gone.
 //!
 //! An account's writer changes without a barrier as its sessions come and go.
 //! [`RecentWriters`](crate::resync::RecentWriters) detects when that may have reordered PEP notifications.
@@ -77,9 +77,9 @@ pub(crate) async fn forward(
     };
     match cx.call(writer, &write, TIMEOUT).await {
         Ok(Some(cost)) => Some(Ok(cost)),
-        // The writer has left the cluster or has not registered its handler yet.
-        Err(RpcError::Gone | RpcError::UnsupportedRequest) => None,
-        Ok(None) | Err(RpcError::Timeout | RpcError::Failed(_)) => Some(Err(StanzaError::with_text(
+        // The writer has written nothing: it is leaving or has left the cluster, or has not registered its handler yet.
+        Ok(None) | Err(RpcError::Gone | RpcError::UnsupportedRequest) => None,
+        Err(RpcError::Timeout | RpcError::Failed(_)) => Some(Err(StanzaError::with_text(
             Condition::RemoteServerTimeout,
             "another node in this cluster is not responding; try again later",
         )

@@ -151,7 +151,7 @@ async fn recent_items_are_resent_unless_departed_node_has_delivered_everything()
 }
 
 #[tokio::test]
-async fn write_forwarded_after_clean_stop_gets_temporary_error() {
+async fn write_forwarded_after_clean_stop_is_executed_locally() {
     let cluster = ClusterHarness::open(2).await;
     let balcony = interested_client(&cluster, 1, "juliet@localhost/balcony", &[]).await;
     let mut phone = interested_client(&cluster, 2, "juliet@localhost/phone", &[]).await;
@@ -168,7 +168,8 @@ async fn write_forwarded_after_clean_stop_gets_temporary_error() {
     let received: String = std::iter::from_fn(|| phone.next_stanza())
         .map(|stanza| stanza.to_xml())
         .collect();
-    assert!(received.contains("<error type='wait'"), "{received}");
+    assert!(received.contains("type='result'"), "{received}");
+    assert!(!received.contains("<error"), "{received}");
 }
 
 #[tokio::test]
