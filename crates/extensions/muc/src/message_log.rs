@@ -126,10 +126,14 @@ impl LoggedMessage {
     /// Decodes a log row, or returns `None` if it is corrupt.
     pub(crate) fn from_row(row: &StoredMessage) -> Option<Self> {
         let raw_stanza = Stanza::parse(&row.stanza).ok()?;
+        let stanza = archived_message(row)?;
+        // The archive serves a message whose sender was stored under older JID rules, so the history must not skip it.
+        // The occupant JID matches no account, which leaves the message without an author.
+        let sender = row.peer_jid().parse().ok().or_else(|| stanza.from.clone())?;
         Some(Self {
             id: row.id,
-            stanza: archived_message(row)?,
-            sender: row.peer_jid().parse().ok()?,
+            stanza,
+            sender,
             request_id: raw_stanza.children.iter().find_map(RequestId::from_child),
         })
     }
@@ -223,6 +227,14 @@ mod tests {
         ] {
             assert_eq!(should_log(&message(inside)), expected, "{inside}");
         }
+    }
+
+    #[test]
+    fn row_with_unparsable_sender_is_kept_without_an_author() {
+        let xml = "<message xmlns='jabber:client' type='groupchat' from='hall@rooms.localhost/Nurse'/>";
+        let row = StoredMessage::archived(LogOwner::Room(1), LogId::from_raw(1), "old name@localhost", xml);
+        let message = LoggedMessage::from_row(&row).unwrap();
+        assert_eq!(message.sender.as_str(), "hall@rooms.localhost/Nurse");
     }
 
     #[test]
