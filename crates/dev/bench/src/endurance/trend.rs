@@ -3,6 +3,9 @@
 //! The first half of a run is its warm-up, in which caches fill. Over the second half, the Theil–Sen estimator (the
 //! median of the slopes between all pairs of samples) gives the trend. Unlike a least-squares fit or a comparison of
 //! two samples, it is insensitive to spikes. It finds a steady leak even if the noise exceeds the tolerance.
+//!
+//! That estimator also ignores a single lasting jump, as when a leaking hash table doubles. The medians of the second
+//! half's first and last quarters are therefore compared as well.
 
 /// Minimum number of samples in a run, including the warm-up.
 pub(super) const MIN_SAMPLES: usize = 20;
@@ -28,7 +31,7 @@ pub(super) struct Tolerance {
 pub(super) struct Trend {
     /// The median value.
     pub(super) level: f64,
-    /// The rise of the trend line from the first sample to the last.
+    /// The rise of the trend line, or from the first quarter's median to the last one's if that is greater.
     pub(super) growth: f64,
 }
 
@@ -44,9 +47,12 @@ impl Trend {
         }
 
         let duration = window.last()?.seconds - window.first()?.seconds;
+        let level = |points: &[Point]| median(points.iter().map(|point| point.value).collect());
+        let quarter = window.len().div_ceil(4);
+        let jump = level(&window[window.len() - quarter..])? - level(&window[..quarter])?;
         Some(Self {
-            level: median(window.iter().map(|point| point.value).collect())?,
-            growth: median(slopes)? * duration,
+            level: level(window)?,
+            growth: jump.max(median(slopes)? * duration),
         })
     }
 
@@ -120,6 +126,14 @@ mod tests {
     fn leak_that_grows_in_steps_or_starts_late_is_found() {
         assert!(!levels_off(|minute| 100.0 + 5.0 * (minute / 10.0).floor()));
         assert!(!levels_off(|minute| 100.0 + (minute - 40.0).max(0.0)));
+    }
+
+    #[test]
+    fn single_lasting_jump_is_found() {
+        for start in [35.0, 45.0, 55.0] {
+            let value = |minute| if minute > start { 400.0 } else { 100.0 };
+            assert!(!levels_off(value), "at minute {start}");
+        }
     }
 
     #[test]
