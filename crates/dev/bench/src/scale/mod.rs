@@ -8,7 +8,7 @@
 //!
 //! Clients reconnect with a full login, which costs more than resuming the stream. The run fails if an acknowledged
 //! message misses a recipient, if a client of a running node is disconnected, or if presence, PEP or room occupancy do
-//! not converge.
+//! not converge. In step 2, any error fails it too.
 
 mod generator;
 mod phase;
@@ -187,7 +187,7 @@ impl ScaleArgs {
         let meter = Meter::start(processes)?;
         phase.run_for(Duration::from_secs(self.seconds))?;
         print!("idle\n{}", render_load(&meter.stop()?));
-        Ok(())
+        phase.ensure_no_problems()
     }
 
     fn hold(&self, generators: &mut [Generator], processes: &ServerProcesses) -> anyhow::Result<()> {
@@ -197,7 +197,7 @@ impl ScaleArgs {
         let usage = meter.stop()?;
         phase.drain()?;
         print!("{}{}", phase.render("steady traffic", None), render_load(&usage));
-        Ok(())
+        phase.ensure_no_problems()
     }
 
     fn kill(&self, victim: usize, nodes: &mut RunningNodes, generators: &mut [Generator]) -> anyhow::Result<()> {

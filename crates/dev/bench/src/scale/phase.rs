@@ -94,6 +94,20 @@ impl<'a> Phase<'a> {
         self.wait_until_converged()
     }
 
+    /// Fails if a client has had any problem, which only a fault would explain. A bounced message is not due, so a
+    /// server that rejected every message would otherwise pass.
+    pub(super) fn ensure_no_problems(&self) -> anyhow::Result<()> {
+        let status = &self.status;
+        for (count, problem) in [
+            (status.failed_logins, "logins failed"),
+            (status.errors, "stanzas were errors or unexpected"),
+            (status.rejoins, "occupants were removed from a room"),
+        ] {
+            ensure!(count == 0, "{count} {problem}\n{}", status.notes.join("\n"));
+        }
+        Ok(())
+    }
+
     /// Polls until `remaining` is 0. Fails with `problem` if it stops reaching new lows.
     fn wait_for_zero(&mut self, problem: &str, remaining: impl Fn(&Self) -> usize) -> anyhow::Result<()> {
         let mut watchdog = Watchdog::with_timeout(STALL_TIMEOUT);

@@ -238,13 +238,18 @@ impl Clients {
         });
     }
 
-    /// Reports a message with a body to the ledger, unless it is a copy of a one-to-one message that we sent.
+    /// Reports a message with a body to the ledger, unless it is a one-to-one message for another session, such as a
+    /// copy of one that we sent.
     fn record_reception(&mut self, session: usize, message: &[u8], is_live: bool) -> Option<()> {
         let is_live = is_live && self.is_online(session);
         let events = self.events.as_mut()?;
         let id = text_attribute(scan::element(message, b"origin-id")?, b"id")?;
         let sender = Sender::parse(scan::attribute(message, b"from")?)?;
-        if !matches!(sender, Sender::User { account, .. } if account == session) {
+        let is_recipient = match sender {
+            Sender::User { account, .. } => self.population.partner(account) == session,
+            Sender::Room { .. } => true,
+        };
+        if is_recipient {
             events.push(Event::Received {
                 id: id.to_owned(),
                 session,
