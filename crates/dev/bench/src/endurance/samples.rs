@@ -13,7 +13,7 @@ use std::time::Duration;
 
 /// Tables that grow by design, because their retention period or their cap is beyond the reach of a run. Every other
 /// table must level off, including any that is added later.
-const GROWING_TABLES: [&str; 15] = [
+const GROWING_TABLES: [&str; 14] = [
     // Archives and uploads
     "message_log",
     "message_words",
@@ -31,7 +31,6 @@ const GROWING_TABLES: [&str; 15] = [
     "change_journal",
     // Capped per account
     "correspondents",
-    "devices",
 ];
 
 /// Reads one figure from a node's sample.
