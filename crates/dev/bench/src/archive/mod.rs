@@ -10,7 +10,7 @@ use crate::hearth::{ServerSetup, binary_path};
 use crate::machine;
 use crate::postgres::Postgres;
 use anyhow::ensure;
-use messages::Messages;
+use messages::{MAX_ARCHIVES, Messages};
 use queries::Query;
 use std::path::PathBuf;
 
@@ -36,6 +36,9 @@ pub struct ArchiveArgs {
     /// Number of messages in the archive.
     #[arg(long, default_value_t = 1_000_000, value_parser = clap::value_parser!(u32).range(1..))]
     rows: u32,
+    /// Number of archives of that size. Their rows are interleaved, as on a busy server, and the first one is queried.
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=i64::from(MAX_ARCHIVES)))]
+    archives: u16,
     /// Number of pages to read for each query.
     #[arg(long, default_value_t = 200)]
     pages: usize,
@@ -51,7 +54,7 @@ impl ArchiveArgs {
     /// Populates an archive on each database backend, runs the queries and prints the results.
     pub fn execute(&self) -> anyhow::Result<()> {
         ensure!(self.pages > 0, "--pages must be at least 1");
-        let messages = Messages::new(self.rows);
+        let messages = Messages::new(self.rows, self.archives);
         let mut queries = queries::all(&messages);
         queries.retain(|query| self.only.is_empty() || self.only.iter().any(|only| query.name.contains(only)));
         self.measure("SQLite", None, &messages, &queries)?;
@@ -73,11 +76,11 @@ impl ArchiveArgs {
     ) -> anyhow::Result<()> {
         let url = postgres.map(Postgres::url);
         let setup = ServerSetup::build(&binary_path(self.server_bin.as_deref())?, "hearth", url.as_deref())?;
-        setup.init_database(1)?;
+        setup.init_database(self.archives.into())?;
         for (property, value) in PROPERTIES {
             setup.run_command(&["property", "set", property, value])?;
         }
-        eprintln!("{name}: writing {} messages", self.rows);
+        eprintln!("{name}: writing {} messages per archive", self.rows);
         let needs_full_text_index = queries.iter().any(|query| query.is_full_text);
         let url = url.unwrap_or_else(|| setup.sqlite_url());
         let write_rate = messages.write(&url, needs_full_text_index)?;

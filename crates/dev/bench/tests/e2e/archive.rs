@@ -9,8 +9,8 @@ const QUERIES: usize = 2 * 12;
 #[test]
 fn every_query_finds_its_messages() {
     let mut bench = Command::new(BENCH);
-    bench.args(["archive", "--rows", "2000", "--pages", "2", "--server-bin"]);
-    let output = bench.arg(server()).output().unwrap();
+    bench.args(["archive", "--rows", "2000", "--archives", "2", "--pages", "2"]);
+    let output = bench.arg("--server-bin").arg(server()).output().unwrap();
     let table = String::from_utf8(output.stdout).unwrap();
     let errors = String::from_utf8(output.stderr).unwrap();
     assert!(output.status.success(), "{table}{errors}");
