@@ -230,7 +230,7 @@ fn filter_received(flow: &RoutingState<'_>) -> FilterResult {
 
 /// Returns whether `account` blocks `other`. An account never blocks itself (§5) or its own server, so blocking its own
 /// domain only affects the other users there.
-fn is_blocked(account: &Account, other: &Jid) -> bool {
+pub(crate) fn is_blocked(account: &Account, other: &Jid) -> bool {
     let is_own = other.bare_str() == account.jid.as_str() || other.as_str() == account.jid.domain();
     !is_own
         && account

@@ -5,7 +5,7 @@ use std::{collections::HashSet, sync::Arc};
 use protocol::{Jid, Kind, PresenceType, Stanza};
 use router::{Account, Contact, Context, Delivery, Gap, Profile, Session};
 
-use crate::VcardAudience;
+use crate::{VcardAudience, blocking::is_blocked};
 
 /// Discount on the rate limit cost of a presence broadcast: the sender is charged one sixteenth of the size of each
 /// copy. A typical presence sent to 5,000 contacts then costs about 200 KB, which is too little to throttle the sender.
@@ -198,6 +198,7 @@ pub(crate) async fn fetch_presence(cx: &Context, session: &Session, contacts: &H
         }
         for other in available_sessions(cx, contact) {
             if may_see(&other.account, &session.jid)
+                && !is_blocked(&session.account, &other.jid)
                 && let Some(presence) = reveal_to(&other, &session.jid)
             {
                 send_to_session(session, copy_addressed_to(&presence, &session.jid));

@@ -353,6 +353,23 @@ async fn blocking_one_resource_does_not_block_others() {
 }
 
 #[tokio::test]
+async fn login_does_not_fetch_the_presence_of_a_blocked_resource() {
+    let harness = Harness::open().await;
+    harness.make_contacts("romeo@localhost", "juliet@localhost").await;
+    let _orchard = harness.online(ROMEO).await;
+    let _street = harness.online("romeo@localhost/street").await;
+    let mut juliet = harness.client(JULIET).await;
+    blocks(&mut juliet, ROMEO).await;
+
+    juliet.sends("<presence/>").await;
+    juliet.receives_in_any_order(&[
+        "<presence from='juliet@localhost/balcony' to='*'/>",
+        "<presence from='romeo@localhost/street' to='*'/>",
+    ]);
+    juliet.receives_nothing();
+}
+
+#[tokio::test]
 async fn stanzas_to_blocked_contact_are_rejected() {
     let harness = Harness::open().await;
     harness.make_contacts("romeo@localhost", "juliet@localhost").await;
