@@ -21,10 +21,10 @@ use crate::{
     BlockingSettings, LiveSettings,
     contact::{
         audience::{
-            available_sessions, copy_addressed_to, fetch_presence, hide_presence, send_to_session, show_presence,
+            self, available_sessions, copy_addressed_to, fetch_presence, hide_presence, send_to_session, show_presence,
             unavailable,
         },
-        push,
+        missed_changes, push,
     },
     errors,
     offline::OfflineQuota,
@@ -128,28 +128,28 @@ impl Feature for Blocking {
         if jids.is_empty() {
             return vec![Gap::Unknown];
         }
-        jids.into_iter()
-            .flat_map(|jid| [Gap::BlocklistItem(jid.clone()), Gap::Presence(jid)])
-            .collect()
+        jids.into_iter().map(Gap::BlocklistItem).collect()
     }
 
-    async fn fill_gap(&self, _cx: &Context, session: &Arc<Session>, gap: &Gap) {
+    async fn fill_gap(&self, cx: &Context, session: &Arc<Session>, gap: &Gap) {
         let account = &session.account;
         let Some(profile) = account.loaded_profile() else {
             return;
         };
-        let jid = match gap {
-            Gap::BlocklistSince(_) => return push_whole_list(session, profile).await,
-            Gap::BlocklistItem(jid) => jid,
+        match gap {
+            Gap::BlocklistSince(_) => {
+                push_whole_list(session, profile).await;
+                missed_changes::on_blocklist_entry(cx, session, None);
+            }
+            Gap::BlocklistItem(entry) => {
+                push_entry(session, profile, entry).await;
+                if let Ok(entry) = entry.parse::<Jid>() {
+                    missed_changes::on_blocklist_entry(cx, session, Some(&entry));
+                }
+            }
             _ => return,
-        };
-        let _push_lock = account.roster_push_lock().await;
-        let name = if profile.blocked().contains(jid) {
-            "block"
-        } else {
-            "unblock"
-        };
-        push_to_session(session, &change_push(account, name, [jid]));
+        }
+        end_directed_presence(cx, account).await;
     }
 
     /// Handles a blocklist change made on another node. That node has already notified the contacts. This node pushes
@@ -181,14 +181,7 @@ impl Feature for Blocking {
 /// Sends local sessions the state of contacts who were unblocked on a peer. This node kept rejecting their PEP
 /// notifications until it learned of the change.
 async fn catch_up(cx: &Context, account: &Account, unblocked: &HashSet<Jid>) {
-    if unblocked.is_empty() {
-        return;
-    }
-    for session in available_sessions(cx, &account.jid) {
-        fetch_presence(cx, &session, unblocked).await;
-        let gap = Gap::recent_items(cx, Duration::ZERO);
-        cx.resync().gaps.add(&session.jid, account.id, [gap]);
-    }
+    audience::catch_up(cx, account, unblocked, &Gap::recent_items(cx, Duration::ZERO)).await;
 }
 
 /// Rejects stanzas that an account sends to a JID it has blocked (§3.7).
@@ -394,6 +387,18 @@ async fn push_whole_list(session: &Session, profile: &Profile) {
     if !jids.is_empty() {
         push_to_session(session, &change_push(account, "block", &jids));
     }
+}
+
+/// Tells a session whether one entry is in the blocklist.
+async fn push_entry(session: &Session, profile: &Profile, entry: &str) {
+    let account = &session.account;
+    let _push_lock = account.roster_push_lock().await;
+    let name = if profile.blocked().contains(entry) {
+        "block"
+    } else {
+        "unblock"
+    };
+    push_to_session(session, &change_push(account, name, [entry]));
 }
 
 fn push_to_local(cx: &Context, account: &Account, push: &Stanza) {

@@ -15,7 +15,7 @@ use storage::{RosterDelta, RosterEdit, RosterEditOutcome, RosterItem, Subscripti
 
 use crate::{
     LiveSettings, RosterSettings,
-    contact::{State, audience, check_roster_limit, end_subscriptions, push, push_order, roster_quota},
+    contact::{State, audience, check_roster_limit, end_subscriptions, missed_changes, push, push_order, roster_quota},
     errors,
 };
 
@@ -91,12 +91,14 @@ impl Feature for Roster {
     }
 
     async fn fill_gap(&self, cx: &Context, session: &Arc<Session>, gap: &Gap) {
-        if !session.is_interested() {
-            return;
-        }
         match gap {
             Gap::RosterSince(version) => push_order::schedule_changes_since(cx, session, *version).await,
-            Gap::RosterItem(jid) => push_order::push_again(cx, session, jid).await,
+            Gap::RosterItem(jid) => {
+                if session.is_interested() {
+                    push_order::push_again(cx, session, jid).await;
+                }
+                missed_changes::on_roster_item(cx, session, jid);
+            }
             _ => {}
         }
     }
@@ -104,7 +106,7 @@ impl Feature for Roster {
     async fn profile_resynced(&self, cx: &Context, account: &Arc<Account>, before: &Profile) {
         push_order::push_differences(cx, account, before).await;
         audience::update_watchers(cx, account, before).await;
-        audience::fetch_newly_watched(cx, account, before).await;
+        audience::catch_up_with_new_contacts(cx, account, before).await;
     }
 
     /// Pushes a roster change made on another node.

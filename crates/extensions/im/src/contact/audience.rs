@@ -169,9 +169,9 @@ pub(crate) async fn update_watchers(cx: &Context, account: &Account, before: &Pr
     }
 }
 
-/// Fetches the presence of the contacts that have approved the account's subscription since `before`. The presence that
-/// follows an approval (RFC 6121 §3.1.5) can be missed along with the roster push.
-pub(crate) async fn fetch_newly_watched(cx: &Context, account: &Account, before: &Profile) {
+/// Catches up with the contacts that have approved the account's subscription since `before`. The presence (RFC 6121
+/// §3.1.5) and last items (XEP-0163 §4.3.4) that follow an approval can be missed along with the roster push.
+pub(crate) async fn catch_up_with_new_contacts(cx: &Context, account: &Account, before: &Profile) {
     let Some(profile) = account.loaded_profile() else {
         return;
     };
@@ -183,8 +183,18 @@ pub(crate) async fn fetch_newly_watched(cx: &Context, account: &Account, before:
     };
     let mut contacts = cx.watched_jids(account);
     contacts.retain(|jid| is_subscribed(profile, jid) && !is_subscribed(before, jid));
+    catch_up(cx, account, &contacts, &Gap::LastItems).await;
+}
+
+/// Sends local sessions the presence of `contacts`, whom the account gained access to on a peer, and schedules the PEP
+/// items that `items` covers.
+pub(crate) async fn catch_up(cx: &Context, account: &Account, contacts: &HashSet<Jid>, items: &Gap) {
+    if contacts.is_empty() {
+        return;
+    }
     for session in available_sessions(cx, &account.jid) {
-        fetch_presence(cx, &session, &contacts).await;
+        fetch_presence(cx, &session, contacts).await;
+        cx.resync().gaps.add(&session.jid, account.id, [items.clone()]);
     }
 }
 

@@ -1,6 +1,7 @@
 //! Contact handling shared by the RFC 6121 features (roster, subscription, presence) and blocking.
 
 pub(crate) mod audience;
+pub(crate) mod missed_changes;
 pub(crate) mod push;
 pub(crate) mod push_order;
 pub(crate) mod requests;

@@ -1,12 +1,14 @@
 //! PubSub in a cluster, where each cluster node notifies its own clients.
 
-use protocol::{ns, xep::avatar::Avatar};
+use std::time::Duration;
+
+use protocol::{Kind, PresenceType, ns, xep::avatar::Avatar};
 use storage::ShownTo;
 use testkit::{
     groups::TestGroup, pep_interests::announce_interests, test_cluster::ClusterHarness, test_router::Client,
     wire::DEADLINE,
 };
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 const MOOD: &str = "http://jabber.org/protocol/mood";
 const JULIET_BARE: &str = "juliet@localhost";
@@ -195,6 +197,103 @@ async fn item_published_during_unblock_on_peer_reaches_contact() {
         cluster.heal(3, stale_node);
         assert!(has_item_after_resync(&cluster, &mut romeo).await, "{user} unblocked");
     }
+}
+
+/// How a viewer gains access to a contact's presence and items.
+#[derive(Debug, Clone, Copy)]
+enum Grant {
+    Approval,
+    Unblock,
+    UnblockDomain,
+}
+
+/// When the viewer's session moves to a third node.
+#[derive(Debug, Clone, Copy)]
+enum Move {
+    Never,
+    BeforeResync,
+    DuringResync,
+}
+
+#[tokio::test]
+async fn session_that_missed_a_grant_receives_presence_and_items() {
+    let mut failures = Vec::new();
+    for grant in [Grant::Approval, Grant::Unblock, Grant::UnblockDomain] {
+        for timing in [Move::Never, Move::BeforeResync, Move::DuringResync] {
+            let (has_presence, has_item) = state_after_missed_grant(grant, timing).await;
+            if !has_presence || !has_item {
+                failures.push(format!(
+                    "{grant:?}, {timing:?}: presence {has_presence}, item {has_item}"
+                ));
+            }
+        }
+    }
+    assert!(failures.is_empty(), "{failures:#?}");
+}
+
+/// Grants access on node 1, whose directory does not list the viewer's session on node 2 yet. Returns whether that
+/// session ends up with the contact's presence, and with the item that the contact published just before the grant.
+async fn state_after_missed_grant(grant: Grant, timing: Move) -> (bool, bool) {
+    let cluster = ClusterHarness::open(3).await;
+    let blocked = match grant {
+        Grant::Approval => None,
+        Grant::Unblock => Some(JULIET_BARE),
+        Grant::UnblockDomain => Some("localhost"),
+    };
+    let change = |name: &str, jid: &str| {
+        format!("<iq type='set' id='b'><{name} xmlns='urn:xmpp:blocking'><item jid='{jid}'/></{name}></iq>")
+    };
+    if blocked.is_some() {
+        cluster.harness(1).make_contacts(JULIET_BARE, "romeo@localhost").await;
+    }
+    let mut juliet = interested_client(&cluster, 1, "juliet@localhost/balcony", &[]).await;
+    let mut phone = cluster.harness(1).client("romeo@localhost/phone").await;
+    match blocked {
+        Some(jid) => phone.sends(&change("block", jid)).await,
+        None => phone.sends("<presence type='subscribe' to='juliet@localhost'/>").await,
+    }
+    juliet.sends(&publish(JULIET_BARE, MOOD, "1")).await;
+    // Node 3 learns the viewer's capabilities hash from another client, so that it has no reason to resend items.
+    let _stranger = interested_client(&cluster, 3, "tybalt@localhost/street", &[MOOD]).await;
+    resync(&cluster).await;
+
+    cluster.delay_directory(1);
+    let mut romeo = interested_client(&cluster, 2, "romeo@localhost/orchard", &[MOOD]).await;
+    match blocked {
+        Some(jid) => phone.sends(&change("unblock", jid)).await,
+        None => juliet.sends("<presence type='subscribed' to='romeo@localhost'/>").await,
+    }
+    cluster.settle().await;
+    cluster.catch_up_directory(1);
+    cluster.settle().await;
+    romeo.receives_nothing();
+
+    match timing {
+        Move::Never => {}
+        Move::BeforeResync => romeo = cluster.resume(&romeo, 2, 3).await,
+        Move::DuringResync => {
+            // The resync gives notifications some time to arrive before it repairs anything.
+            resync(&cluster).await;
+            romeo = cluster.resume(&romeo, 2, 3).await;
+        }
+    }
+
+    let mut has_presence = false;
+    let mut has_item = false;
+    let converged = async {
+        while !has_presence || !has_item {
+            sleep(Duration::from_millis(10)).await;
+            resync(&cluster).await;
+            for stanza in std::iter::from_fn(|| romeo.next_stanza()) {
+                if stanza.from.as_ref() == Some(&juliet.session.jid) {
+                    has_presence = stanza.kind == Kind::Presence(PresenceType::Available);
+                }
+                has_item |= stanza.to_xml().contains("<event ");
+            }
+        }
+    };
+    let _ = timeout(DEADLINE, converged).await;
+    (has_presence, has_item)
 }
 
 #[tokio::test]

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use protocol::{Kind, PresenceType};
-use testkit::{test_cluster::ClusterHarness, test_router::Client};
+use protocol::{Kind, PresenceType, Stanza};
+use testkit::{fake_remote_servers::FakeRemoteServers, test_cluster::ClusterHarness, test_router::Client};
 use tokio::time::{sleep, timeout};
 
 const VIEWER: &str = "juliet@localhost/desk";
@@ -76,6 +76,36 @@ async fn approval_reaches_a_session_that_the_directory_does_not_list_yet() {
     };
     let shown = timeout(Duration::from_secs(20), shown).await;
     shown.expect("the new contact's presence should arrive");
+}
+
+#[tokio::test]
+async fn remote_contact_is_probed_for_a_session_that_missed_the_approval() {
+    let cluster = ClusterHarness::open(2).await;
+    let [_, remote] = [1, 2].map(|node| FakeRemoteServers::attach(&cluster.harness(node).router));
+    let mut phone = cluster.harness(1).client("juliet@localhost/phone").await;
+    phone.sends("<presence type='subscribe' to='romeo@example.org'/>").await;
+    phone.leaves().await;
+    cluster.settle().await;
+
+    cluster.delay_directory(1);
+    let _viewer = cluster.harness(2).online(VIEWER).await;
+    let approval = "<presence type='subscribed' from='romeo@example.org' to='juliet@localhost'/>";
+    cluster.harness(1).inject(approval).await;
+    cluster.settle().await;
+    cluster.catch_up_directory(1);
+    remote.receive_nothing();
+
+    let cx = cluster.harness(2).router.context();
+    let is_probe = |stanza: &Stanza| stanza.kind == Kind::Presence(PresenceType::Probe);
+    let probed = async {
+        while !remote.take().iter().any(is_probe) {
+            sleep(Duration::from_millis(10)).await;
+            cx.resync().run(&cx).await.expect("database call should succeed");
+            cluster.settle().await;
+        }
+    };
+    let probed = timeout(Duration::from_secs(20), probed).await;
+    probed.expect("the new contact should be probed");
 }
 
 /// Returns what the viewer on node 2 receives from the sender on node 1 after sending initial presence.

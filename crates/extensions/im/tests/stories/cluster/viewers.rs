@@ -1,12 +1,19 @@
 //! A contact who loses access receives unavailable presence from exactly the sessions that it has seen.
 
+use std::time::Duration;
+
 use protocol::{Kind, PresenceType};
 use router::Gap;
-use testkit::{test_cluster::ClusterHarness, test_router::Client};
+use testkit::{test_cluster::ClusterHarness, test_router::Client, wire::DEADLINE};
+use tokio::time::{sleep, timeout};
 
 const ROMEO: &str = "romeo@localhost/orchard";
 const BLOCK: &str =
     "<iq type='set' id='b'><block xmlns='urn:xmpp:blocking'><item jid='juliet@localhost'/></block></iq>";
+const UNBLOCK: &str =
+    "<iq type='set' id='u'><unblock xmlns='urn:xmpp:blocking'><item jid='juliet@localhost'/></unblock></iq>";
+const APPROVE: &str = "<presence type='subscribed' to='juliet@localhost'/>";
+const CANCEL: &str = "<presence type='unsubscribed' to='juliet@localhost'/>";
 const REMOVE: &str = "<iq type='set' id='r'><query xmlns='jabber:iq:roster'>\
                       <item jid='juliet@localhost' subscription='remove'/></query></iq>";
 const INVISIBLE: &str =
@@ -156,6 +163,93 @@ async fn session_that_moves_during_fault_is_hidden_despite_lost_notice() {
 
     resync(&cluster, 1).await;
     assert_eq!(take_unavailable(&mut juliet), 1);
+}
+
+/// When a session that has missed a change moves to a third node.
+#[derive(Debug, Clone, Copy)]
+enum Move {
+    Never,
+    BeforeResync,
+    DuringResync,
+}
+
+#[tokio::test]
+async fn contact_converges_on_a_session_that_missed_a_change_of_access() {
+    let mut failures = Vec::new();
+    for (before, change, is_shown) in [
+        (None, BLOCK, false),
+        (None, CANCEL, false),
+        (None, REMOVE, false),
+        (Some(BLOCK), UNBLOCK, true),
+        (Some(CANCEL), APPROVE, true),
+    ] {
+        for timing in [Move::Never, Move::BeforeResync, Move::DuringResync] {
+            if !converges_after_missed_change(before, change, timing, is_shown).await {
+                failures.push((change, timing));
+            }
+        }
+    }
+    assert!(failures.is_empty(), "{failures:#?}");
+}
+
+/// Makes `change` on node 1, whose directory does not list Romeo's session on node 2 yet. Returns whether Juliet's view
+/// of that session turns into `is_shown`.
+async fn converges_after_missed_change(before: Option<&str>, change: &str, timing: Move, is_shown: bool) -> bool {
+    let cluster = ClusterHarness::open(3).await;
+    let resync = async || {
+        for harness in cluster.harnesses() {
+            let cx = harness.router.context();
+            cx.resync().run(&cx).await.expect("resync failed");
+            cluster.settle().await;
+        }
+    };
+    let harness = cluster.harness(1);
+    harness.make_contacts("juliet@localhost", "romeo@localhost").await;
+    let mut phone = harness.client("romeo@localhost/phone").await;
+    let mut juliet = cluster.harness(3).online("juliet@localhost/balcony").await;
+    if let Some(before) = before {
+        phone.sends(before).await;
+        cluster.settle().await;
+    }
+    if change == APPROVE {
+        juliet.sends("<presence type='subscribe' to='romeo@localhost'/>").await;
+    }
+    cluster.settle().await;
+    resync().await;
+
+    cluster.delay_directory(1);
+    let romeo = cluster.harness(2).online(ROMEO).await;
+    cluster.settle().await;
+    phone.sends(change).await;
+    cluster.settle().await;
+    cluster.catch_up_directory(1);
+    cluster.settle().await;
+    assert_eq!(last_visibility(&mut juliet).unwrap_or(false), !is_shown, "{change}");
+
+    let _moved = match timing {
+        Move::Never => None,
+        Move::BeforeResync => Some(cluster.resume(&romeo, 2, 3).await),
+        Move::DuringResync => {
+            // The resync gives notifications some time to arrive before it repairs anything.
+            resync().await;
+            Some(cluster.resume(&romeo, 2, 3).await)
+        }
+    };
+    let converged = async {
+        while last_visibility(&mut juliet) != Some(is_shown) {
+            sleep(Duration::from_millis(10)).await;
+            resync().await;
+        }
+    };
+    timeout(DEADLINE, converged).await.is_ok()
+}
+
+/// Reads all of the client's stanzas, and returns whether the latest presence from Romeo's session was available.
+fn last_visibility(client: &mut Client) -> Option<bool> {
+    std::iter::from_fn(|| client.next_stanza())
+        .filter(|stanza| stanza.from.as_ref().is_some_and(|from| from.as_str() == ROMEO))
+        .map(|stanza| stanza.kind == Kind::Presence(PresenceType::Available))
+        .last()
 }
 
 #[tokio::test]
