@@ -64,6 +64,11 @@ impl DeferredItems {
         next
     }
 
+    /// Returns whether the session still has items to be sent.
+    pub(crate) fn is_pending(&self, session: u64) -> bool {
+        self.0.lock().contains_key(&session)
+    }
+
     /// Discards the queue for a session that has ended.
     pub(crate) fn remove(&self, session: u64) {
         self.0.lock().remove(&session);

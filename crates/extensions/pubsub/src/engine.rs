@@ -40,6 +40,9 @@ const WAITING_CLIENTS_PER_DOMAIN: usize = 5_000;
 /// Number of those clients whose last items are loaded concurrently. The queries run in the background, so the s2s
 /// stream's backpressure does not keep them from exhausting the connection pool.
 const MAX_REMOTE_QUERIES: usize = 2;
+/// Number of sessions with many contacts whose last items are loaded concurrently. Each query can return a thousand items,
+/// so an office that logs in at once would otherwise occupy the connection pool for minutes.
+const MAX_LARGE_QUERIES: usize = 2;
 
 pub(crate) const DEFERRED_NOTIFICATIONS: Limit = Limit {
     name: "pubsub_waiting_notifications",
@@ -82,6 +85,7 @@ pub(crate) struct Engine {
     deferred_notifications: Budget<String>,
     waiting_remote_clients: Budget<String>,
     pub(crate) remote_queries: Semaphore,
+    pub(crate) large_queries: Arc<Semaphore>,
     pub(crate) interest_changes: InterestChanges,
     pub(crate) avatars: AvatarHashCache,
     pub(crate) group_bookmarks: GroupBookmarks,
@@ -112,6 +116,7 @@ impl Engine {
                 WAITING_CLIENTS_PER_DOMAIN,
             ),
             remote_queries: Semaphore::new(MAX_REMOTE_QUERIES),
+            large_queries: Arc::new(Semaphore::new(MAX_LARGE_QUERIES)),
             interest_changes: InterestChanges::default(),
             avatars: AvatarHashCache::default(),
             group_bookmarks: GroupBookmarks::default(),

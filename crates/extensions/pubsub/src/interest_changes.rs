@@ -16,12 +16,14 @@ use tokio::sync::oneshot;
 use crate::{
     clients::{Capabilities, Interests},
     engine::Engine,
-    last_items,
+    last_items::{self, Skip},
     legacy::group_bookmarks,
 };
 
 /// How often to check whether a client that missed its capabilities query has resumed its stream.
 const RECONNECT_POLL_INTERVAL: Duration = Duration::from_secs(5);
+/// How often to check whether a slow client has received the previous page of last items.
+const DEFERRED_POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// A change in a client's capabilities.
 pub(crate) struct CapsChange {
@@ -30,17 +32,21 @@ pub(crate) struct CapsChange {
     pub(crate) previous_interests: Arc<Interests>,
     /// Whether this is the client's initial presence, in which case it also receives last items for its subscriptions.
     pub(crate) is_initial_presence: bool,
+    pub(crate) skip: Skip,
 }
 
 impl CapsChange {
     /// Merges in an earlier change whose items were never sent.
     fn coalesce(self, earlier: Option<Self>) -> Self {
-        match earlier {
-            Some(earlier) if !self.is_initial_presence => Self {
-                capabilities: self.capabilities,
-                ..earlier
-            },
-            _ => self,
+        let Some(earlier) = earlier else { return self };
+        let skip = self.skip.intersect(earlier.skip);
+        if self.is_initial_presence {
+            return Self { skip, ..self };
+        }
+        Self {
+            capabilities: self.capabilities,
+            skip,
+            ..earlier
         }
     }
 }
@@ -97,12 +103,16 @@ async fn run_until_session_ends(engine: Arc<Engine>, cx: Context, session: Arc<S
         // Otherwise the task would keep the session in memory while awaiting a response.
         () = session.ended() => {
             engine.interest_changes.0.lock().remove(&session.generation);
-            if session.has_moved() {
-                // The new node does not know that the items are still due.
-                engine.clients.remove(&session.jid);
-                last_items::send_again(&cx, &session.jid, Gap::LastItems);
-            }
+            resend_if_moved(&engine, &cx, &session);
         }
+    }
+}
+
+/// Tells a moved session's new node that its items are still due.
+fn resend_if_moved(engine: &Engine, cx: &Context, session: &Session) {
+    if session.has_moved() {
+        engine.clients.remove(&session.jid);
+        last_items::send_again(cx, &session.jid, Gap::LastItems);
     }
 }
 
@@ -125,17 +135,53 @@ async fn process_changes(engine: &Arc<Engine>, cx: &Context, session: &Arc<Sessi
             continue;
         }
 
+        send_pages(engine, cx, session, names.into(), &change).await;
+    }
+}
+
+/// Sends the last items one page at a time, each once the client has room for it.
+async fn send_pages(
+    engine: &Arc<Engine>,
+    cx: &Context,
+    session: &Arc<Session>,
+    names: Arc<[String]>,
+    change: &CapsChange,
+) {
+    let is_initial_presence = change.is_initial_presence;
+    let mut skip = change.skip;
+    loop {
+        let is_continued = skip.after.is_some();
+        if is_continued {
+            // The deferred queue is bounded, so let it drain first.
+            while engine.deferred_items.is_pending(session.generation) {
+                tokio::time::sleep(DEFERRED_POLL_INTERVAL).await;
+            }
+            session.inbox.until_half_empty().await;
+            if session.priority().is_none() {
+                // An unavailable session starts over with its next initial presence.
+                return resend_if_moved(engine, cx, session);
+            }
+        }
+        let slot = if is_continued || last_items::needs_large_query(cx, &session.account) {
+            engine.large_queries.clone().acquire_owned().await.ok()
+        } else {
+            None
+        };
+
         let engine = engine.clone();
         let context = cx.clone();
         let session = session.clone();
-        let (done_tx, done_rx) = oneshot::channel::<()>();
+        let names = names.clone();
+        let (next_tx, next_rx) = oneshot::channel();
         // Spawn through the context so that shutdown waits for the send.
         cx.spawn(async move {
-            last_items::send_visible(&engine, &context, &session, &names, change.is_initial_presence, None).await;
-            drop(done_tx);
+            let next = last_items::send_visible(&engine, &context, &session, &names, is_initial_presence, skip).await;
+            drop(slot);
+            let _ = next_tx.send(next);
         });
         // Limit each session to one database query at a time.
-        let _ = done_rx.await;
+        let Ok(Some(next)) = next_rx.await else { return };
+        skip.after = Some(next);
     }
 }
 
@@ -167,6 +213,7 @@ pub(crate) fn retry_missed_query(engine: &Arc<Engine>, cx: &Context, client: &Ji
                 capabilities,
                 previous_interests: Arc::default(),
                 is_initial_presence: true,
+                skip: Skip::default(),
             };
             send_later(engine, cx, &session, change);
         }

@@ -1,7 +1,7 @@
 //! Delivery of last published items to clients that come online (XEP-0060 §6.1.7, XEP-0163 §4.3.4).
 //!
 //! A client receives the last item of each node that it is subscribed to or *interested* in, meaning that it advertises
-//! the node's `+notify` feature. All items for a client are loaded in a single query.
+//! the node's `+notify` feature. Items are loaded a page at a time, and nearly all clients need only one.
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
@@ -14,7 +14,7 @@ use protocol::{
     },
 };
 use router::{Account, AffectedContacts, Contact, Context, Gap, Session, SharedGroupChange, SharedGroupIndex};
-use storage::{ItemStart, LastItemOwners, LastItemsQuery, PubsubItem, RosterItem, Subscription};
+use storage::{ItemStart, LastItemCursor, LastItemOwners, LastItemsQuery, PubsubItem, RosterItem, Subscription};
 use tokio::time::timeout;
 
 use crate::{
@@ -33,6 +33,10 @@ use crate::{
 /// Bytes charged against a client's rate limit for each capabilities change, which triggers a disco request or database
 /// queries.
 const CAPS_CHANGE_COST: usize = 2048;
+/// Number of roster items above which a session's last items count as a large query.
+const LARGE_ROSTER: usize = 100;
+/// Number of new contacts up to which each is queried separately, rather than along with all members of their groups.
+const MAX_SINGLE_QUERIES: usize = 20;
 
 /// Builds a last-item notification with no recipient.
 pub(crate) fn message(owner: &Jid, node: &Node, item: PubsubItem) -> Stanza {
@@ -45,14 +49,38 @@ pub(crate) fn message(owner: &Jid, node: &Node, item: PubsubItem) -> Stanza {
 }
 
 /// A recipient of last items.
+#[derive(Clone, Copy)]
 struct Client<'a> {
     jid: &'a Jid,
     /// Names of the nodes that the client is interested in.
     names: &'a [String],
     /// Whether this is the client's initial presence, in which case its subscriptions are included.
     is_initial_presence: bool,
+    skip: Skip,
+}
+
+/// The last items that a client does not need. The default skips none.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Skip {
     /// Skips the items published before this Unix time, in seconds.
     since: Option<i64>,
+    /// Skips the pages that have been sent.
+    pub(crate) after: Option<LastItemCursor>,
+}
+
+impl Skip {
+    /// Skips only what both `self` and `other` do.
+    pub(crate) fn intersect(self, other: Self) -> Self {
+        Self {
+            since: self.since.min(other.since),
+            after: self.after.min(other.after),
+        }
+    }
+
+    /// Returns the gap of a client that may not have received the other items.
+    fn gap(self) -> Gap {
+        self.since.map_or(Gap::LastItems, Gap::LastItemsSince)
+    }
 }
 
 /// Sends last items to an available session. Items published before the Unix time `since` are skipped, unless the
@@ -61,21 +89,45 @@ pub(crate) async fn send_to_session(engine: &Arc<Engine>, cx: &Context, session:
     if session.account.is_anonymous {
         return;
     }
+    let mut skip = Skip { since, after: None };
     let Some(capabilities) = session.presence().as_deref().and_then(Capabilities::from_presence) else {
-        return send_visible(engine, cx, session, &[], true, since).await;
+        while let Some(next) = send_visible(engine, cx, session, &[], true, skip).await {
+            skip.after = Some(next);
+        }
+        return;
     };
+
     if let Some(interests) = engine.clients.interests(&session.jid, &capabilities) {
         legacy::group_bookmarks::record_interests(session, &interests);
-        return send_visible(engine, cx, session, interests.names(), true, since).await;
+        let slot = needs_large_query(cx, &session.account).then(|| engine.large_queries.try_acquire());
+        if let Ok(_slot) = slot.transpose() {
+            skip.after = send_visible(engine, cx, session, interests.names(), true, skip).await;
+            if skip.after.is_none() {
+                return;
+            }
+        }
+    } else {
+        skip = Skip::default();
     }
+
+    // Continue in the background. The client's response to a query can only be processed after this presence, and its
+    // other stanzas should not wait for a slot or for further pages.
     session.add_cost(CAPS_CHANGE_COST);
-    // Query the client in the background, since its response can only be processed after this presence.
     let change = CapsChange {
         capabilities,
         previous_interests: Arc::default(),
         is_initial_presence: true,
+        skip,
     };
     interest_changes::send_later(engine, cx, session, change);
+}
+
+/// Returns whether loading the last items of the account's contacts needs a slot in [`Engine::large_queries`].
+pub(crate) fn needs_large_query(cx: &Context, account: &Account) -> bool {
+    let has_large_roster = account
+        .loaded_profile()
+        .is_some_and(|profile| profile.contacts().jids().count() > LARGE_ROSTER);
+    has_large_roster || !cx.sharing().visible_groups(&account.jid).is_empty()
 }
 
 /// Sends a session the last items for interests added since its previous presence.
@@ -94,6 +146,7 @@ pub(crate) fn send_after_change(engine: &Arc<Engine>, cx: &Context, session: &Ar
         capabilities,
         previous_interests: before.unwrap_or_default(),
         is_initial_presence: false,
+        skip: Skip::default(),
     };
     interest_changes::send_later(engine, cx, session, change);
 }
@@ -141,18 +194,22 @@ async fn send_from_new_contacts(engine: &Arc<Engine>, cx: &Context, change: &Sha
 
     let account = &session.account;
     let contacts = new_contacts(change, account);
-    let groups = change.after.visible_groups(&account.jid);
-    let owners = match contacts.first() {
-        None => return,
-        Some(contact) if contacts.len() == 1 => LastItemOwners::One(contact.as_str()),
-        Some(_) => LastItemOwners::VisibleTo(account.id, &groups),
-    };
     let client = Client {
         jid: &session.jid,
         names: interests.names(),
         is_initial_presence: false,
-        since: None,
+        skip: Skip::default(),
     };
+    if contacts.len() <= MAX_SINGLE_QUERIES {
+        for contact in &contacts {
+            let owners = LastItemOwners::One(contact.as_str());
+            send_filtered(engine, cx, owners, client, |owner| owner == contact).await;
+        }
+        return;
+    }
+
+    let groups = change.after.visible_groups(&account.jid);
+    let owners = LastItemOwners::VisibleTo(account.id, &groups);
     send_filtered(engine, cx, owners, client, |owner| contacts.contains(owner)).await;
 }
 
@@ -239,7 +296,7 @@ async fn send_from_owner(engine: &Arc<Engine>, cx: &Context, owner: &Jid, accoun
                 jid: &session.jid,
                 names: interests.names(),
                 is_initial_presence: false,
-                since: None,
+                skip: Skip::default(),
             };
             send(engine, cx, LastItemOwners::One(owner.as_str()), client).await;
         }
@@ -286,7 +343,7 @@ pub(crate) fn send_to_remote(
                     jid: &recipient,
                     names: interests.names(),
                     is_initial_presence: false,
-                    since: None,
+                    skip: Skip::default(),
                 };
                 let _slot = task_engine.remote_queries.acquire().await;
                 send(&task_engine, &cx, LastItemOwners::One(account.as_str()), client).await;
@@ -295,26 +352,28 @@ pub(crate) fn send_to_remote(
     );
 }
 
-/// Sends a session the last items from its own account and from every account whose presence it can see.
+/// Sends a session one page of the last items from its own account and from every account whose presence it can see.
+/// Returns the position of the next page, if there may be one.
 pub(crate) async fn send_visible(
     engine: &Arc<Engine>,
     cx: &Context,
     session: &Session,
     names: &[String],
     is_initial_presence: bool,
-    since: Option<i64>,
-) {
+    skip: Skip,
+) -> Option<LastItemCursor> {
     let account = &session.account;
     let groups = cx.sharing().visible_groups(&account.jid);
+    let owners = LastItemOwners::VisibleTo(account.id, &groups);
     let client = Client {
         jid: &session.jid,
         names,
         is_initial_presence,
-        since,
+        skip,
     };
-    send(engine, cx, LastItemOwners::VisibleTo(account.id, &groups), client).await;
-    if !names.iter().any(|name| name == ns::LEGACY_BOOKMARKS) {
-        return;
+    let next = send_page(engine, cx, owners, client, |_| true).await;
+    if skip.after.is_some() || !names.iter().any(|name| name == ns::LEGACY_BOOKMARKS) {
+        return next;
     }
 
     let read = ItemRead::start(engine, cx);
@@ -323,25 +382,39 @@ pub(crate) async fn send_visible(
         let key = RecentNotifications::key(&account.jid, ns::LEGACY_BOOKMARKS);
         read.finish(engine, cx, &session.jid, &[key]);
     }
+    next
 }
 
 async fn send(engine: &Arc<Engine>, cx: &Context, owners: LastItemOwners<'_>, client: Client<'_>) {
     send_filtered(engine, cx, owners, client, |_| true).await;
 }
 
-/// Sends the last items of those `owners` that `is_wanted` accepts, and resyncs if a notification may have overtaken one.
+/// Sends all last items of those `owners` that `is_wanted` accepts.
 async fn send_filtered(
+    engine: &Arc<Engine>,
+    cx: &Context,
+    owners: LastItemOwners<'_>,
+    mut client: Client<'_>,
+    is_wanted: impl Fn(&Jid) -> bool + Copy,
+) {
+    while let Some(next) = send_page(engine, cx, owners, client, is_wanted).await {
+        client.skip.after = Some(next);
+    }
+}
+
+/// Sends one page of last items, and resyncs if a notification may have overtaken one. Returns the position of the next
+/// page, if there may be one.
+async fn send_page(
     engine: &Arc<Engine>,
     cx: &Context,
     owners: LastItemOwners<'_>,
     client: Client<'_>,
     is_wanted: impl Fn(&Jid) -> bool,
-) {
+) -> Option<LastItemCursor> {
     let to = client.jid;
-    let all_items = client.since.map_or(Gap::LastItems, Gap::LastItemsSince);
     let read = ItemRead::start(engine, cx);
 
-    let mut items = load(engine, cx, owners, client).await;
+    let (mut items, next) = load(engine, cx, owners, client).await;
     items.retain(|item| is_wanted(&item.from));
     let keys: Vec<u64> = items
         .iter()
@@ -352,8 +425,10 @@ async fn send_filtered(
     read.finish(engine, cx, to, &keys);
     // This node does not see the notifications of a session that has moved away.
     if cx.session_node(to).is_some_and(|node| node != cx.node()) {
-        send_again(cx, to, all_items);
+        send_again(cx, to, client.skip.gap());
+        return None;
     }
+    next
 }
 
 /// Spans the reading and sending of last items, during which a newer notification can overtake them.
@@ -378,8 +453,13 @@ impl ItemRead {
     }
 }
 
-/// Loads the last items that the client wants and may read.
-async fn load(engine: &Arc<Engine>, cx: &Context, owners: LastItemOwners<'_>, client: Client<'_>) -> Vec<OutgoingItem> {
+/// Loads one page of last items. Returns those that the client wants and may read, and the position of the next page.
+async fn load(
+    engine: &Arc<Engine>,
+    cx: &Context,
+    owners: LastItemOwners<'_>,
+    client: Client<'_>,
+) -> (Vec<OutgoingItem>, Option<LastItemCursor>) {
     let query = LastItemsQuery {
         jid: client.jid.bare_str(),
         domain: client.jid.domain(),
@@ -387,18 +467,20 @@ async fn load(engine: &Arc<Engine>, cx: &Context, owners: LastItemOwners<'_>, cl
         owners,
         names: client.names,
         service_config_filter: LastItem::OnSubscriptionAndPresence.as_str(),
-        published_since: client.since.and_then(|since| Timestamp::from_second(since).ok()),
+        published_since: client.skip.since.and_then(|since| Timestamp::from_second(since).ok()),
+        after: client.skip.after,
     };
     let found = match cx.storage().pubsub().last_items(&query).await {
         Ok(found) => found,
         Err(error) => {
             tracing::warn!(target: "pubsub", %error, "failed to load last items");
             if error.is_transient() {
-                send_again(cx, client.jid, client.since.map_or(Gap::LastItems, Gap::LastItemsSince));
+                send_again(cx, client.jid, client.skip.gap());
             }
-            return Vec::new();
+            return (Vec::new(), None);
         }
     };
+    let next = query.next_page(&found);
 
     let sharing = cx.sharing();
     let mut items = Vec::new();
@@ -410,7 +492,7 @@ async fn load(engine: &Arc<Engine>, cx: &Context, owners: LastItemOwners<'_>, cl
             items.push(outgoing);
         }
     }
-    items
+    (items, next)
 }
 
 /// Makes the resync send a local client its last items again.

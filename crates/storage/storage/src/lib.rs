@@ -196,9 +196,9 @@ pub use pending_deliveries::{PendingDeliveries, PurgeContext};
 pub use private::PrivateXml;
 pub use properties::{NewValue, Properties, Property, PropertyChange, Redaction, Scope};
 pub use pubsub::{
-    AudienceVersions, ItemStart, ItemSummary, LastItem, LastItemOwners, LastItemsQuery, NewPubsubItem, NodeOwner,
-    NodeOwnerId, NodeRelation, PublishTarget, Pubsub, PubsubAffiliation, PubsubItem, PubsubNode, PubsubSubscription,
-    PubsubTransaction, PubsubUsage,
+    AudienceVersions, ItemStart, ItemSummary, LastItem, LastItemCursor, LastItemOwners, LastItemsQuery, NewPubsubItem,
+    NodeOwner, NodeOwnerId, NodeRelation, PublishTarget, Pubsub, PubsubAffiliation, PubsubItem, PubsubNode,
+    PubsubSubscription, PubsubTransaction, PubsubUsage,
 };
 pub use push_services::{PushDevice, PushRegistration, PushRegistrationId, PushRegistrations, PushState};
 pub use recovery_addresses::{RecoveryAddress, RecoveryChange, RecoveryConfirmation, RecoveryOutcome};

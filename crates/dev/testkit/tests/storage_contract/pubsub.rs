@@ -370,6 +370,7 @@ fn last_items_query<'a>(owners: LastItemOwners<'a>, names: &'a [String]) -> Last
         names,
         service_config_filter: "often",
         published_since: None,
+        after: None,
     }
 }
 
@@ -435,6 +436,15 @@ async fn last_items_come_from_own_account_and_subscriptions(fx: Fixture) {
         ("nurse@capulet.example", "mood"),
     ]);
     assert_eq!(last_item_ids(&fx, seen, &names).await, expected);
+
+    let mut query = last_items_query(seen, &names);
+    let all = fx.storage.pubsub().last_items(&query).await.unwrap();
+    assert_eq!(query.next_page(&all), None);
+    for (index, last) in all.iter().enumerate() {
+        query.after = Some(query.position(last));
+        assert_eq!(fx.storage.pubsub().last_items(&query).await.unwrap(), all[index + 1..]);
+    }
+
     let one = LastItemOwners::One("peter@capulet.example");
     assert_eq!(
         last_item_ids(&fx, one, &names).await,

@@ -1,10 +1,16 @@
 //! Delivery of last items to clients that come online, and discovery of their interests.
 
+use std::time::Duration;
+
 use protocol::{MessageType, Stanza, ns, xep::pubsub::Event};
+use storage::ShownTo;
 use testkit::{
+    groups::TestGroup,
     pep_interests::{announce_interests, yield_and_settle},
     test_router::{Client, Harness},
+    wire::DEADLINE,
 };
+use tokio::time::{sleep, timeout};
 
 use crate::{
     JULIET, ROMEO, SERVICE, assert_succeeds, create, form, interested_client, item_notification, publish, set,
@@ -213,6 +219,58 @@ async fn overtaken_notification_is_corrected_on_busy_node() {
     let last = received.iter().rfind(|stanza| stanza.has("event", ns::PUBSUB_EVENT));
     let last = last.expect("the phone should be notified").to_xml();
     assert!(last.contains("id='new'"), "{last}");
+}
+
+/// The items span two pages and two lists of node names, and more sessions log in than may run large queries.
+#[tokio::test]
+async fn office_that_logs_in_at_once_receives_every_last_item() {
+    let harness = Harness::open().await;
+    let group = TestGroup::create(&harness.router, "localhost", "Office", ShownTo::Members, &[]).await;
+    let names: Vec<String> = (0..35).map(|number| format!("urn:x:{number}")).collect();
+    let names: Vec<&str> = names.iter().map(String::as_str).collect();
+    let mut expected = Vec::new();
+    for number in 0..30 {
+        let member = format!("user{number}@localhost");
+        let mut client = harness.client(&format!("{member}/setup")).await;
+        for name in &names {
+            assert_succeeds(&mut client, &publish(&member, name, "1")).await;
+            expected.push(member.clone());
+        }
+        group.add(&[&client.session.account.jid]).await;
+        client.leaves().await;
+    }
+    expected.sort();
+    harness.router.refresh_shared_groups().await.unwrap();
+
+    // This client makes the capabilities known, so that the others are not queried.
+    let stranger = interested_client(&harness, JULIET, &names).await;
+    let caps = stranger
+        .session
+        .presence()
+        .unwrap()
+        .find("c", ns::CAPS)
+        .unwrap()
+        .to_element();
+    let presence = format!("<presence>{}</presence>", caps.to_xml());
+    let log_in = async |jid: &str| {
+        let mut client = harness.client(jid).await;
+        client.sends_without_waiting(&presence).await;
+        let mut received = Vec::new();
+        let complete = async {
+            while notification_senders(&received).len() < expected.len() {
+                sleep(Duration::from_millis(10)).await;
+                received.extend(std::iter::from_fn(|| client.next_stanza()));
+            }
+        };
+        let _ = timeout(DEADLINE, complete).await;
+        assert_eq!(notification_senders(&received), expected, "{jid}");
+    };
+    tokio::join!(
+        log_in("user0@localhost/desk"),
+        log_in("user1@localhost/desk"),
+        log_in("user2@localhost/desk"),
+        log_in("user29@localhost/desk"),
+    );
 }
 
 /// Otherwise a slow client's session would be closed after every login.

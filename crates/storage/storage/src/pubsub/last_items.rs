@@ -14,8 +14,8 @@ use crate::{AccountGroupId, AccountId, RosterItem, StorageError, roster_row};
 const NAMES_PER_QUERY: usize = 32;
 /// Maximum number of groups per query. Longer lists are split.
 const GROUPS_PER_QUERY: usize = 16;
-/// Maximum number of items per query. The account's own items take priority.
-const MAX_ITEMS: i64 = 1_000;
+/// Maximum number of items per page.
+const PAGE_SIZE: u16 = 1_000;
 /// Largest payload that the query returns inline, in bytes. Nearly all payloads are smaller.
 const MAX_PAYLOAD_BYTES: i64 = 4 * 1024;
 
@@ -37,6 +37,43 @@ pub struct LastItemsQuery<'a> {
     pub service_config_filter: &'a str,
     /// Skips the nodes whose last item is older than this.
     pub published_since: Option<Timestamp>,
+    /// Skips the items up to and including this position.
+    pub after: Option<LastItemCursor>,
+}
+
+impl LastItemsQuery<'_> {
+    /// Returns the value of [`Self::after`] that continues `page`, or `None` if it was the last one.
+    #[must_use]
+    pub fn next_page(&self, page: &[LastItem]) -> Option<LastItemCursor> {
+        page.get(usize::from(PAGE_SIZE) - 1).map(|last| self.position(last))
+    }
+
+    /// Returns an item's position among the results.
+    #[must_use]
+    pub fn position(&self, last: &LastItem) -> LastItemCursor {
+        LastItemCursor {
+            is_foreign: last.node.owner != self.jid,
+            node_id: last.node.id,
+        }
+    }
+}
+
+/// A position among last items. The entity's own items come first, and each part is in order of node creation.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct LastItemCursor {
+    is_foreign: bool,
+    node_id: i64,
+}
+
+impl LastItemCursor {
+    /// Returns the highest node IDs to skip among the entity's own nodes and among the others.
+    fn bounds(self) -> (i64, i64) {
+        if self.is_foreign {
+            (i64::MAX, self.node_id)
+        } else {
+            (self.node_id, 0)
+        }
+    }
 }
 
 /// Owners whose last items are read.
@@ -156,7 +193,8 @@ macro_rules! select {
                 "i",
                 "i.account_id = n.account_id AND i.jid = ? AND i.removed = 0"
             ),
-            " WHERE item.published_at >= ? AND (item.expires_at IS NULL OR item.expires_at > ?) \
+            " WHERE ((NOT due.is_foreign AND due.id > ?) OR (due.is_foreign AND due.id > ?)) \
+             AND item.published_at >= ? AND (item.expires_at IS NULL OR item.expires_at > ?) \
              AND (SELECT 1 FROM blocked b WHERE b.account_id = n.account_id AND b.jid IN (?, ?, ?) LIMIT 1) IS NULL \
              ORDER BY due.is_foreign, due.id LIMIT ?"
         )
@@ -177,11 +215,12 @@ const SINGLE_OWNER: Sql = select!("SELECT DISTINCT m.owner FROM pubsub_nodes m W
 
 impl Pubsub {
     /// Returns the last item from each node that the entity has named or is subscribed to, skipping accounts that have
-    /// blocked the entity.
+    /// blocked the entity. Returns at most 1,000 items; see [`LastItemsQuery::next_page`].
     #[crate::boxed]
     pub async fn last_items(&self, query: &LastItemsQuery<'_>) -> Result<Vec<LastItem>, StorageError> {
         let now = self.clock.content_time();
         let pattern = format!("%{}%", query.service_config_filter);
+        let (own_bound, foreign_bound) = query.after.unwrap_or_default().bounds();
         let mut last_items: Vec<LastItem> = Vec::new();
         for names in chunks(query.names, NAMES_PER_QUERY) {
             let statements = if names.is_empty() {
@@ -205,19 +244,21 @@ impl Pubsub {
                         Value::from(name.as_str())
                     }));
                 }
-                let rest: [Value<'_>; 12] = [
+                let rest: [Value<'_>; 14] = [
                     query.jid.into(),
                     query.jid.into(),
                     query.jid.into(),
                     query.full_jid.into(),
                     pattern.as_str().into(),
                     query.jid.into(),
+                    own_bound.into(),
+                    foreign_bound.into(),
                     query.published_since.unwrap_or(Timestamp::MIN).into(),
                     now.into(),
                     query.jid.into(),
                     query.full_jid.into(),
                     query.domain.into(),
-                    MAX_ITEMS.into(),
+                    i64::from(PAGE_SIZE).into(),
                 ];
                 values.extend(rest);
                 for row in self.db.rows(sql, &values).await? {
@@ -226,8 +267,9 @@ impl Pubsub {
             }
         }
         // Several queries may find the same node.
-        last_items.sort_by_key(|last| (last.node.owner != query.jid, last.node.id));
+        last_items.sort_by_key(|last| query.position(last));
         last_items.dedup_by_key(|last| last.node.id);
+        last_items.truncate(PAGE_SIZE.into());
         Ok(last_items)
     }
 }

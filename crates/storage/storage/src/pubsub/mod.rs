@@ -30,7 +30,7 @@ use crate::db::Db;
 pub use change::{AudienceVersions, ItemSummary, NewPubsubItem, PubsubTransaction, PubsubUsage};
 pub(crate) use deletion::{delete_nodes, purge_account_references};
 pub use items::{ItemStart, PubsubItem};
-pub use last_items::{LastItem, LastItemOwners, LastItemsQuery};
+pub use last_items::{LastItem, LastItemCursor, LastItemOwners, LastItemsQuery};
 pub use members::{PubsubAffiliation, PubsubSubscription};
 
 pub use node::{NodeOwner, NodeOwnerId, NodeRelation, PubsubNode};
