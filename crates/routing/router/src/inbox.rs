@@ -144,6 +144,17 @@ impl Inbox {
         state.queue.len() + state.overflow.len() + state.held.queue.len() + deferred.sum::<usize>()
     }
 
+    /// Returns whether at most half of the inbox is in use, by count and by size. State that can be sent later should
+    /// wait until then.
+    #[must_use]
+    pub fn has_spare_capacity(&self) -> bool {
+        if self.queued_count() > self.capacity / 2 {
+            return false;
+        }
+        let state = self.state.lock();
+        state.bytes() <= state.max_bytes() / 2
+    }
+
     /// Returns the size of the queued stanzas in bytes. Messages waiting for a replay are excluded, because they may
     /// not be released for a long time.
     #[must_use]

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use protocol::{Jid, Kind, PresenceType, Stanza, StanzaError, ns};
 use smallvec::SmallVec;
 
-use crate::{Account, PipelinePoint, Router, RoutingState, Session, resync::presence::resend_if_moved};
+use crate::{Account, Gap, PipelinePoint, Router, RoutingState, Session, resync::presence::resend_if_moved};
 
 /// Routes presence to its recipient's sessions, or to the feature that handles its type.
 pub(crate) async fn route_inbound(router: &Arc<Router>, flow: &mut RoutingState<'_>) -> Result<(), StanzaError> {
@@ -61,7 +61,7 @@ async fn deliver_to_sessions(router: &Arc<Router>, flow: &mut RoutingState<'_>, 
     for session in &sessions {
         let is_recipient = session.jid == *to || (to.is_bare() && session.priority().is_some());
         let has_joined = session.jid == *to && router.device_hooks.directed_presence(router, session, &flow.stanza);
-        if is_recipient && router.admission.admit(session, &flow.stanza).is_continue() {
+        if is_recipient && admit(router, session, &flow.stanza) {
             router.device_hooks.presence_admitted(session, &flow.stanza);
             router.forwarder.send_to_session(session, flow.stanza.clone());
         }
@@ -86,11 +86,34 @@ pub(crate) async fn deliver_to_moved(
     flow.local_only = true;
     let is_admitted = router.run_recipient_stages(&mut flow, &session.account).await?
         && router.run_stages(PipelinePoint::Presence, &mut flow).await?
-        && router.admission.admit(session, &flow.stanza).is_continue();
+        && admit(router, session, &flow.stanza);
     if is_admitted {
         router.forwarder.send_to_session(session, flow.take_stanza());
     }
     Ok(is_admitted)
+}
+
+/// Returns whether presence fits into the session's inbox. If a contact's does not, the resync fetches it again once
+/// the client has caught up.
+fn admit(router: &Router, session: &Session, presence: &Stanza) -> bool {
+    if router.admission.admit(session, presence).is_continue() {
+        return true;
+    }
+
+    if let Some(from) = &presence.from
+        && !is_from_room(presence)
+        && is_watching(&session.account, from)
+    {
+        // Naming the bare JID limits a flood to two gaps per contact.
+        let contact = from.bare_str().to_owned();
+        let gap = match presence.kind {
+            Kind::Presence(PresenceType::Available) => Some(Gap::Presence(contact)),
+            Kind::Presence(PresenceType::Unavailable) => Some(Gap::Resources(contact)),
+            _ => None,
+        };
+        router.resync.gaps.add(&session.jid, session.account.id, gap);
+    }
+    false
 }
 
 /// Returns whether `account` receives the presence broadcasts of `sender`, so that a probe can fetch them again.

@@ -200,13 +200,21 @@ pub(crate) async fn catch_up(cx: &Context, account: &Account, contacts: &HashSet
 
 /// Fetches the presence of `contacts` for a session (RFC 6121 §4.3). Local sessions are read directly, each peer
 /// receives a single probe, and contacts on remote servers are probed individually.
+///
+/// Overflowing the session's inbox would close it, so once it is half full, the resync sends the remaining contacts.
 pub(crate) async fn fetch_presence(cx: &Context, session: &Session, contacts: &HashSet<Jid>) {
     for contact in contacts {
         if !cx.hosts().contains(contact.domain()) {
             cx.send(probe(&session.account.jid).to(contact.clone())).await;
             continue;
         }
-        for other in available_sessions(cx, contact) {
+        let others = available_sessions(cx, contact);
+        if !others.is_empty() && !session.inbox.has_spare_capacity() {
+            let gap = Gap::Presence(contact.to_string());
+            cx.resync().gaps.add(&session.jid, session.account.id, [gap]);
+            continue;
+        }
+        for other in others {
             if may_see(&other.account, &session.jid)
                 && !is_blocked(&session.account, &other.jid)
                 && let Some(presence) = reveal_to(&other, &session.jid)

@@ -2,8 +2,10 @@
 
 #![allow(clippy::unwrap_used, reason = "tests should panic on failure")]
 
+use std::collections::BTreeSet;
+
 use im::Settings;
-use protocol::{Condition, StanzaError};
+use protocol::{Condition, Jid, Kind, PresenceType, Stanza, StanzaError};
 use testkit::{
     fake_remote_servers::FakeRemoteServers,
     test_rooms::join,
@@ -316,4 +318,96 @@ async fn room_flood_gets_no_error_that_would_kick_occupant() {
     }
 }
 
-testkit::across_nodes!(carbons_of_stored_messages_from_contact_have_no_gap);
+/// Returns the resources of other accounts that are available according to `stanzas`.
+fn available_resources(stanzas: &[Stanza]) -> BTreeSet<Jid> {
+    let mut available = BTreeSet::new();
+    for stanza in stanzas {
+        let from = stanza.from.clone().unwrap();
+        match stanza.kind {
+            Kind::Presence(PresenceType::Available) if from.local() != Some("juliet") => _ = available.insert(from),
+            Kind::Presence(PresenceType::Unavailable) => available.retain(|jid| *jid != from && jid.to_bare() != from),
+            _ => {}
+        }
+    }
+    available
+}
+
+/// Reads until the resync has nothing more to send.
+async fn read_with_resync(harness: &Harness, client: &mut Client) -> Vec<Stanza> {
+    let mut all = Vec::new();
+    loop {
+        all.extend(std::iter::from_fn(|| client.next_stanza()));
+        let cx = harness.router.context();
+        cx.resync().run(&cx).await.unwrap();
+        harness.settled().await;
+        assert_eq!(client.close_error(), None);
+        match client.next_stanza() {
+            Some(stanza) => all.push(stanza),
+            None => return all,
+        }
+    }
+}
+
+#[tokio::test]
+async fn presence_that_exceeds_inbox_arrives_gradually() {
+    let bounds = router::Settings {
+        inbox_stanzas: 8,
+        ..router::Settings::default()
+    };
+    let harness = Harness::with_router_settings(Settings::default(), bounds).await;
+    let mut juliet = harness.client(JULIET).await;
+    let mut contacts = Vec::new();
+    for number in 0..6 {
+        let contact = format!("user{number}@localhost");
+        harness.make_contacts("juliet@localhost", &contact).await;
+        for device in ["desk", "phone"] {
+            contacts.push(harness.online(&format!("{contact}/{device}")).await);
+        }
+    }
+    let resources = |clients: &[Client]| -> BTreeSet<Jid> { clients.iter().map(|c| c.session.jid.clone()).collect() };
+
+    juliet.sends("<presence/>").await;
+    let mut received = read_with_resync(&harness, &mut juliet).await;
+    assert_eq!(available_resources(&received), resources(&contacts), "after login");
+
+    for contact in contacts.split_off(1) {
+        contact.leaves().await;
+    }
+    received.extend(read_with_resync(&harness, &mut juliet).await);
+    assert_eq!(available_resources(&received), resources(&contacts), "after departures");
+}
+
+/// Otherwise the response to each probe would be rejected too, and cause another probe.
+#[tokio::test]
+async fn rejected_presence_is_fetched_only_once_client_has_caught_up() {
+    const CONTACT: &str = "nurse@verona.example";
+    let (harness, others, mut juliet) = victim(4096).await;
+    juliet
+        .sends(&format!("<presence type='subscribe' to='{CONTACT}'/>"))
+        .await;
+    let approval = format!("<presence type='subscribed' from='{CONTACT}' to='juliet@localhost'/>");
+    harness.inject(&approval).await;
+
+    let status = "x".repeat(15_000);
+    let presence = format!("<presence from='{CONTACT}/x' to='juliet@localhost'><status>{status}</status></presence>");
+    for _ in 0..300 {
+        harness.inject(&presence).await;
+    }
+    others.clear();
+
+    let cx = harness.router.context();
+    cx.resync().run(&cx).await.unwrap();
+    harness.settled().await;
+    others.receive_nothing();
+
+    read_with_resync(&harness, &mut juliet).await;
+    others.receive(&format!(
+        "<presence type='probe' from='juliet@localhost' to='{CONTACT}'/>"
+    ));
+    others.receive_nothing();
+}
+
+testkit::across_nodes![
+    carbons_of_stored_messages_from_contact_have_no_gap,
+    presence_that_exceeds_inbox_arrives_gradually,
+];

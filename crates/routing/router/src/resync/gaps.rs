@@ -282,7 +282,7 @@ impl Gaps {
         gaps.retain(|gap| !current.contains(gap));
 
         for gap in gaps {
-            let has_room = session.inbox.queued_count() <= session.inbox.capacity() / 2;
+            let has_room = session.inbox.has_spare_capacity();
             let queries = usize::from(gap.is_last_items());
             let is_ready = is_loaded && has_room && queries <= *queries_left && !cx.storage().is_unavailable();
             if is_ready {
