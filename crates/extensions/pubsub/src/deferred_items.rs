@@ -24,8 +24,8 @@ use crate::{
     resync::RecentNotifications,
 };
 
-/// Maximum number of deferred items per session.
-const MAX_ITEMS: usize = 10_000;
+/// Maximum number of deferred items per session. It must exceed one page of last items, or a resync would never fit.
+const MAX_ITEMS: usize = 2000;
 
 /// The deferred items of each session, keyed by `Session::generation`. An item is identified by its node and its
 /// ordinal (position in publication order). One task per session sends the items.
@@ -44,8 +44,9 @@ pub(crate) struct DeferredNode {
 }
 
 impl DeferredItems {
-    /// Queues items, keeping one per node. Returns whether the caller must spawn a task to send them.
-    fn add(&self, session: u64, items: impl Iterator<Item = (DeferredNode, i64)>) -> bool {
+    /// Queues items until the queue is full, keeping one per node, and leaves the others in `items`. Returns whether
+    /// the caller must spawn a task to send them.
+    fn add(&self, session: u64, items: &mut impl Iterator<Item = (DeferredNode, i64)>) -> bool {
         let mut sessions = self.0.lock();
         let is_first = !sessions.contains_key(&session);
         let deferred = sessions.entry(session).or_default();
@@ -75,16 +76,21 @@ impl DeferredItems {
     }
 }
 
-/// Sends items in the background as the session's inbox drains.
+/// Sends items in the background as the session's inbox drains. If they cannot all be queued, schedules a resync.
 pub(crate) fn send_later(
     engine: &Arc<Engine>,
     cx: &Context,
     session: &Arc<Session>,
-    items: impl Iterator<Item = (DeferredNode, i64)>,
+    mut items: impl Iterator<Item = (DeferredNode, i64)>,
 ) {
-    if !engine.deferred_items.add(session.generation, items) {
+    let needs_task = engine.deferred_items.add(session.generation, &mut items);
+    if items.next().is_some() {
+        last_items::send_again(cx, &session.jid, Gap::LastItems);
+    }
+    if !needs_task {
         return;
     }
+
     let engine = engine.clone();
     let cx = cx.clone();
     let session = session.clone();
@@ -173,21 +179,21 @@ mod tests {
     #[test]
     fn one_task_sends_each_node_once() {
         let deferred = DeferredItems::default();
-        assert!(deferred.add(7, items(0..4)));
-        assert!(!deferred.add(7, items(0..5)), "a task is already running");
-        assert!(deferred.add(8, items(0..1)), "another session");
+        assert!(deferred.add(7, &mut items(0..4)));
+        assert!(!deferred.add(7, &mut items(0..5)), "a task is already running");
+        assert!(deferred.add(8, &mut items(0..1)), "another session");
         let taken: Vec<i64> = std::iter::from_fn(|| deferred.next(7))
             .map(|(node, _)| node.node_id)
             .collect();
         assert_eq!(taken, [1, 3, 0, 2, 4]);
-        assert!(deferred.add(7, items(0..1)), "the first task has ended");
+        assert!(deferred.add(7, &mut items(0..1)), "the first task has ended");
     }
 
     #[test]
     fn queue_length_is_limited() {
         let deferred = DeferredItems::default();
-        deferred.add(7, items(0..20_000));
-        deferred.add(7, items(20_000..40_000));
+        deferred.add(7, &mut items(0..20_000));
+        deferred.add(7, &mut items(20_000..40_000));
         assert_eq!(std::iter::from_fn(|| deferred.next(7)).count(), MAX_ITEMS);
     }
 }

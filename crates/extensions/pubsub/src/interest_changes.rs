@@ -27,7 +27,8 @@ const DEFERRED_POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// A change in a client's capabilities.
 pub(crate) struct CapsChange {
-    pub(crate) capabilities: Capabilities,
+    /// `None` if the client advertises none, in which case it has no interests.
+    pub(crate) capabilities: Option<Capabilities>,
     /// Interests whose last items the client already has.
     pub(crate) previous_interests: Arc<Interests>,
     /// Whether this is the client's initial presence, in which case it also receives last items for its subscriptions.
@@ -120,9 +121,13 @@ async fn process_changes(engine: &Arc<Engine>, cx: &Context, session: &Arc<Sessi
     let mut skipped = None;
     while let Some((change, superseded)) = engine.interest_changes.next(session.generation) {
         let change = change.coalesce(skipped.take());
+        let Some(capabilities) = &change.capabilities else {
+            send_pages(engine, cx, session, Arc::default(), &change).await;
+            continue;
+        };
         let interests = tokio::select! {
             biased;
-            interests = resolve(engine, cx, session, &change.capabilities) => interests,
+            interests = resolve(engine, cx, session, capabilities) => interests,
             _ = superseded => {
                 skipped = Some(change);
                 continue;
@@ -210,7 +215,7 @@ pub(crate) fn retry_missed_query(engine: &Arc<Engine>, cx: &Context, client: &Ji
             && let Some(capabilities) = session.presence().as_deref().and_then(Capabilities::from_presence)
         {
             let change = CapsChange {
-                capabilities,
+                capabilities: Some(capabilities),
                 previous_interests: Arc::default(),
                 is_initial_presence: true,
                 skip: Skip::default(),

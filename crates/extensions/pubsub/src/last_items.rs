@@ -90,16 +90,18 @@ pub(crate) async fn send_to_session(engine: &Arc<Engine>, cx: &Context, session:
         return;
     }
     let mut skip = Skip { since, after: None };
-    let Some(capabilities) = session.presence().as_deref().and_then(Capabilities::from_presence) else {
-        while let Some(next) = send_visible(engine, cx, session, &[], true, skip).await {
-            skip.after = Some(next);
-        }
-        return;
+    let capabilities = session.presence().as_deref().and_then(Capabilities::from_presence);
+    let interests = match &capabilities {
+        Some(capabilities) => engine.clients.interests(&session.jid, capabilities),
+        None => Some(Arc::default()),
     };
 
-    if let Some(interests) = engine.clients.interests(&session.jid, &capabilities) {
-        legacy::group_bookmarks::record_interests(session, &interests);
-        let slot = needs_large_query(cx, &session.account).then(|| engine.large_queries.try_acquire());
+    if let Some(interests) = interests {
+        if capabilities.is_some() {
+            legacy::group_bookmarks::record_interests(session, &interests);
+        }
+        let needs_slot = capabilities.is_some() && needs_large_query(cx, &session.account);
+        let slot = needs_slot.then(|| engine.large_queries.try_acquire());
         if let Ok(_slot) = slot.transpose() {
             skip.after = send_visible(engine, cx, session, interests.names(), true, skip).await;
             if skip.after.is_none() {
@@ -143,7 +145,7 @@ pub(crate) fn send_after_change(engine: &Arc<Engine>, cx: &Context, session: &Ar
     session.add_cost(CAPS_CHANGE_COST);
     let before = before.and_then(|before| engine.clients.interests(&session.jid, &before));
     let change = CapsChange {
-        capabilities,
+        capabilities: Some(capabilities),
         previous_interests: before.unwrap_or_default(),
         is_initial_presence: false,
         skip: Skip::default(),

@@ -492,6 +492,10 @@ impl Feature for Pubsub {
             Gap::AvatarHash => return cx.resync().request(storage::Invalidation::Vcard(session.account.id)),
             _ => return,
         };
+        if self.engine.deferred_items.is_pending(session.generation) {
+            // Starting over now could overflow the queue again, and the client would never get past the first page.
+            return cx.resync().gaps.add(&session.jid, session.account.id, [gap.clone()]);
+        }
         if session.priority().is_some() {
             last_items::send_to_session(&self.engine, cx, session, since).await;
         }

@@ -1,6 +1,6 @@
 //! Delivery of last items to clients that come online, and discovery of their interests.
 
-use std::time::Duration;
+use std::{collections::HashSet, time::Duration};
 
 use protocol::{MessageType, Stanza, ns, xep::pubsub::Event};
 use storage::ShownTo;
@@ -271,6 +271,56 @@ async fn office_that_logs_in_at_once_receives_every_last_item() {
         log_in("user2@localhost/desk"),
         log_in("user29@localhost/desk"),
     );
+}
+
+/// The new members have more items than can be deferred for one session.
+#[tokio::test]
+async fn slow_client_receives_every_last_item_of_new_group_members() {
+    let bounds = router::Settings {
+        inbox_stanzas: 200,
+        ..router::Settings::default()
+    };
+    let harness = Harness::with_router_settings(Default::default(), bounds).await;
+    let names: Vec<String> = (0..75).map(|number| format!("urn:x:{number}")).collect();
+    let names: Vec<&str> = names.iter().map(String::as_str).collect();
+    let mut members = Vec::new();
+    for number in 0..30 {
+        let member = format!("user{number}@localhost");
+        let mut client = harness.client(&format!("{member}/setup")).await;
+        for name in &names {
+            assert_succeeds(&mut client, &publish(&member, name, "1")).await;
+        }
+        members.push(client.session.account.jid.clone());
+        client.leaves().await;
+    }
+    let mut juliet = interested_client(&harness, JULIET, &names).await;
+
+    let group = TestGroup::create(&harness.router, "localhost", "Office", ShownTo::Members, &[]).await;
+    group.add(&[&juliet.session.account.jid]).await;
+    group.add(&members.iter().collect::<Vec<_>>()).await;
+    harness.router.refresh_shared_groups().await.unwrap();
+    harness.settled().await;
+
+    let cx = harness.router.context();
+    let expected = members.len() * names.len();
+    let mut received = HashSet::new();
+    let mut stanzas = 0;
+    while received.len() < expected {
+        let next = async {
+            loop {
+                if let Some(stanza) = juliet.next_stanza() {
+                    return stanza;
+                }
+                cx.resync().run(&cx).await.unwrap();
+                sleep(Duration::from_millis(10)).await;
+            }
+        };
+        let stanza = timeout(DEADLINE, next).await.expect("some items are missing");
+        received.extend(Event::extract_node(&stanza).map(|node| (stanza.from.clone(), node)));
+
+        stanzas += 1;
+        assert!(stanzas < 3 * expected, "the same items are being sent repeatedly");
+    }
 }
 
 /// Otherwise a slow client's session would be closed after every login.
