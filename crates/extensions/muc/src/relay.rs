@@ -777,11 +777,11 @@ impl Relay {
 
     /// Sends a stanza to a client. `stranger` is the remote user or guest who caused it, if the client's limits for
     /// strangers apply.
-    async fn send_to_client(&self, cx: &Context, stranger: Option<&Jid>, stanza: Stanza) {
+    async fn send_to_client(&mut self, cx: &Context, stranger: Option<&Jid>, stanza: Stanza) {
         match stranger.map_or(FilterResult::Continue, |stranger| {
             filter_stranger_stanza(cx, stranger, &stanza)
         }) {
-            FilterResult::Continue => cx.send(stanza).await,
+            FilterResult::Continue => self.send_or_remove(cx, stanza).await,
             FilterResult::Drop => {}
             FilterResult::Reject(error) => {
                 self.cx.tracer().trace_rejection(&stanza, &error);
@@ -789,6 +789,22 @@ impl Relay {
                     self.cx.send(response).await;
                 }
             }
+        }
+    }
+
+    /// Sends a stanza to a client, and removes the client if its inbox rejects presence. Only a rejoin can repair its
+    /// occupant list. The router does the same for a rejected groupchat message.
+    async fn send_or_remove(&mut self, cx: &Context, stanza: Stanza) {
+        let (Kind::Presence(_), Some(client)) = (stanza.kind, &stanza.to) else {
+            return cx.send(stanza).await;
+        };
+        let client = client.clone();
+        if !cx.try_send_presence(stanza).await
+            && self.record.sessions.contains_key(&client)
+            && !self.slow_readers.is_awaiting_removal(&client)
+        {
+            slow_readers::UNREAD_STANZAS.count_rejection();
+            Box::pin(self.request_removal(client)).await;
         }
     }
 
@@ -815,10 +831,11 @@ impl Relay {
         self.slow_readers.is_suspended(client) && (is_recoverable || slow_readers::is_slow(&self.cx, client))
     }
 
-    async fn send_all(&self, recipient: &Jid, stanzas: Vec<Stanza>) {
+    async fn send_all(&mut self, recipient: &Jid, stanzas: Vec<Stanza>) {
+        let cx = self.cx.clone();
         for stanza in stanzas {
             if !self.ended_sessions.withholds(recipient, &stanza) {
-                self.cx.send(stanza.to(recipient.clone())).await;
+                self.send_or_remove(&cx, stanza.to(recipient.clone())).await;
             }
         }
     }

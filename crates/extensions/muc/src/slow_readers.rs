@@ -15,6 +15,7 @@ use crate::{
 };
 
 /// Number of stanzas between inbox checks. Checks are sampled because each stanza may have thousands of recipients.
+/// A client whose inbox rejects a stanza between two checks is removed too.
 const CHECK_STANZAS: usize = 32;
 /// Amount of data that also triggers an inbox check.
 const CHECK_BYTES: usize = 64 << 10;

@@ -30,8 +30,8 @@ const RESPONSES: ClassLimit = ClassLimit { soft: 16, hard: 20 };
 /// Limit for contacts. It is generous because a remote room that the user has joined counts as a contact, and sends the
 /// presence of all its occupants in one burst.
 const CONTACTS: ClassLimit = ClassLimit { soft: 24, hard: 30 };
-/// Limit for messages from any room and for presence from local rooms. A client that misses a message is removed from
-/// the room.
+/// Limit for messages from any room and for presence from local rooms. A client that misses either is removed from the
+/// room.
 const ROOMS: ClassLimit = ClassLimit { soft: 28, hard: 28 };
 /// Limit for the response to an archive query that has lost a result. The inbox replaces it with a small error, which
 /// has to get through the congestion that caused the loss.

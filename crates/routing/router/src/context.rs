@@ -492,6 +492,11 @@ impl Context {
         self.router.route_result(result, self.initiator.clone()).await
     }
 
+    /// Like [`Self::send`], but returns `false` if the inbox of a session on this node had no room for the presence.
+    pub async fn try_send_presence(&self, presence: Stanza) -> bool {
+        self.router.route_presence(presence, self.initiator.clone()).await
+    }
+
     /// Like [`Self::send_to_session`], but returns whether the stanza was queued or forwarded.
     #[must_use]
     pub fn try_send_to_session(&self, session: &Session, stanza: Stanza) -> bool {

@@ -64,6 +64,8 @@ async fn deliver_to_sessions(router: &Arc<Router>, flow: &mut RoutingState<'_>, 
         if is_recipient && admit(router, session, &flow.stanza) {
             router.device_hooks.presence_admitted(session, &flow.stanza);
             router.forwarder.send_to_session(session, flow.stanza.clone());
+        } else if is_recipient {
+            flow.has_hit_inbox_limit = true;
         }
         if has_joined {
             router.device_hooks.room_joined(router, session);

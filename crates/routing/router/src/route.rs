@@ -122,6 +122,19 @@ impl Router {
         })
     }
 
+    /// See [`crate::Context::try_send_presence`].
+    pub(crate) fn route_presence(self: &Arc<Self>, presence: Stanza, initiator: Option<Jid>) -> BoxFuture<'_, bool> {
+        Box::pin(async move {
+            let mut flow = RoutingState::new(presence, None);
+            flow.initiator = initiator;
+            self.tracer.begin_trace(&mut flow);
+            let outcome = catch_panic(self.dispatch(&mut flow)).await;
+            let is_admitted = !flow.has_hit_inbox_limit;
+            self.finish(flow, outcome).await;
+            is_admitted
+        })
+    }
+
     /// See [`crate::Context::try_send_result`].
     pub(crate) fn route_result(self: &Arc<Self>, result: Stanza, initiator: Option<Jid>) -> BoxFuture<'_, bool> {
         Box::pin(async move {

@@ -65,6 +65,8 @@ pub struct RoutingState<'a> {
     pub observer: Option<Box<dyn DeliveryObserver>>,
     /// Whether the message was queued for a local session, or sent to a session's node.
     pub(crate) has_reached_session: bool,
+    /// Whether a local session's inbox had no room for the presence.
+    pub(crate) has_hit_inbox_limit: bool,
     /// Handle for recording the stanza's path through the server (see `trace`), or `None` if not computed yet.
     pub(crate) trace: Option<crate::Trace>,
     /// Stanzas to send after this one.
@@ -105,6 +107,7 @@ impl<'a> RoutingState<'a> {
             turn: None,
             observer: None,
             has_reached_session: false,
+            has_hit_inbox_limit: false,
             follow_ups: Vec::new(),
             locks: Vec::new(),
         }

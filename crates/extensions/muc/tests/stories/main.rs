@@ -10,6 +10,7 @@ mod bulk;
 mod bursts;
 mod cluster;
 mod compliance;
+mod congestion;
 mod corrections;
 mod discovery;
 mod errors;
