@@ -149,6 +149,7 @@ async fn handle_available(cx: &Context, session: &Arc<Session>, stanza: Stanza) 
         broadcast(cx, session, &presence).await;
     }
     send_to_own_sessions(cx, &session.account, &presence);
+    cx.recheck_sent_presence(session, &presence, [&session.account.jid]);
     if is_initial {
         fetch_initial_presence(cx, session).await;
     }
@@ -202,6 +203,7 @@ async fn fetch_initial_presence(cx: &Context, session: &Arc<Session>) {
             && let Some(presence) = other.presence()
         {
             send_to_session(session, copy_addressed_to(&presence, &session.jid));
+            cx.recheck_sent_presence(&other, &presence, [&session.jid]);
         }
     }
     cx.send_probe_to_nodes(PRESENCE_FEATURE, [&session.account.jid], &probe(&session.jid));
@@ -220,6 +222,7 @@ fn exchange_presence_with_peers(cx: &Context, session: &Session) {
         audience.extend(watchers);
     }
     cx.send_presence_to_nodes(&presence, &audience);
+    cx.recheck_sent_presence(session, &presence, &audience);
     let mut probe_targets = cx.watched_jids(account);
     probe_targets.insert(account.jid.clone());
     cx.send_probe_to_nodes(PRESENCE_FEATURE, &probe_targets, &probe(&session.jid));
@@ -342,7 +345,11 @@ async fn handle_probe(cx: &Context, account: Option<&Arc<Account>>, probe: Stanz
         }
         Some(account) if !is_visible_to(cx, &account.jid, &from) => {
             let unavailable = Stanza::presence(PresenceType::Unavailable);
-            cx.send(unavailable.from(to.to_bare()).to(from)).await;
+            cx.send(unavailable.from(to.to_bare()).to(from.clone())).await;
+            // A session's initial presence may have overtaken this response.
+            if is_visible_to(cx, &account.jid, &from) {
+                show_presence(cx, account, &from).await;
+            }
         }
         Some(account) => show_presence(cx, account, &from).await,
         None => cx.send(unsubscribed(&from, &to)).await,
@@ -354,16 +361,20 @@ async fn handle_probe(cx: &Context, account: Option<&Arc<Account>>, probe: Stanz
 /// directed presence, as it would to a room, the response is an available presence with no details.
 async fn handle_stranger_probe(cx: &Context, account: &Account, from: &Jid, to: &Jid) {
     let sessions = cx.local_sessions(&account.jid);
-    let is_directed = sessions
-        .iter()
-        .any(|session| session.jid == *to && session.has_directed(from));
-    let response = if is_directed {
-        let available = Stanza::presence(PresenceType::Available);
-        available.from(to.clone()).to(from.clone())
-    } else {
-        unsubscribed(from, to)
+    let is_directed = || {
+        let mut sessions = sessions.iter();
+        sessions.any(|session| session.jid == *to && session.has_directed(from))
     };
-    cx.send(response).await;
+    if !is_directed() {
+        return cx.send(unsubscribed(from, to)).await;
+    }
+
+    let available = Stanza::presence(PresenceType::Available);
+    cx.send(available.from(to.clone()).to(from.clone())).await;
+    // The session's unavailable presence may have overtaken this response.
+    if !is_directed() {
+        cx.send(unavailable(to).to(from.clone())).await;
+    }
 }
 
 /// Builds the response to a probe from a non-subscriber.

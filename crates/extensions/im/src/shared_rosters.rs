@@ -18,7 +18,7 @@ use router::{
 use crate::{
     contact::{
         State,
-        audience::{PRESENCE_FEATURE, probe, send_to_session, unavailable},
+        audience::{PRESENCE_FEATURE, hide_from, probe, send_to_session},
         push, push_order,
     },
     errors,
@@ -105,7 +105,7 @@ struct AffectedAccount<'a> {
 #[derive(Default)]
 struct PresenceChanges {
     /// Contacts who can now see the account.
-    added_watchers: Vec<Jid>,
+    added_watchers: HashSet<Jid>,
     /// Contacts who can no longer see the account.
     removed_watchers: Vec<Jid>,
     /// Contacts whom the account can now see.
@@ -195,11 +195,9 @@ impl AffectedAccount<'_> {
         let changes = self.changes(cx, change);
         for session in &self.sessions {
             if let Some(presence) = session.visible_presence() {
-                session.viewers.add(&changes.added_watchers);
-                cx.broadcast_presence(&presence, changes.added_watchers.clone()).await;
+                cx.broadcast_snapshot(session, &presence, &changes.added_watchers).await;
             }
-            let former_viewers = session.viewers.take(&changes.removed_watchers);
-            cx.broadcast_presence(&unavailable(&session.jid), former_viewers).await;
+            hide_from(cx, session, &changes.removed_watchers).await;
             if session.priority().is_some() {
                 cx.send_probe_to_nodes(PRESENCE_FEATURE, &changes.newly_watched, &probe(&session.jid));
             }
@@ -235,7 +233,7 @@ impl AffectedAccount<'_> {
             }
             match (before.from, after.from) {
                 _ if personal.from => {}
-                (false, true) => changes.added_watchers.push(other),
+                (false, true) => _ = changes.added_watchers.insert(other),
                 (true, false) => changes.removed_watchers.push(other),
                 _ => {}
             }

@@ -364,6 +364,14 @@ impl Account {
         self.profile.get()
     }
 
+    /// Returns whether the account [shares its presence](Self::shares_presence_with) with `viewer` and has not blocked
+    /// it.
+    #[must_use]
+    pub fn may_show_presence_to(&self, viewer: &Jid) -> bool {
+        let is_unblocked = |profile: &Profile| !profile.blocked().matches(viewer);
+        self.shares_presence_with(viewer.bare_str()) && self.loaded_profile().is_some_and(is_unblocked)
+    }
+
     /// Returns whether the account may see the presence of the JID `bare_jid`, through its own roster or a shared
     /// group. All such checks must go through this method.
     #[must_use]

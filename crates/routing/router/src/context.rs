@@ -519,6 +519,15 @@ impl Context {
         self.router.broadcast_presence(presence, to).await;
     }
 
+    /// Broadcasts a snapshot of the session's available presence to `viewers`, and records that they have seen it. The
+    /// resync corrects it if it is [overtaken](Self::recheck_sent_presence).
+    pub async fn broadcast_snapshot(&self, session: &Session, presence: &Arc<Stanza>, viewers: &HashSet<Jid>) {
+        session.viewers.add(viewers);
+        let recipients: Vec<Jid> = viewers.iter().cloned().collect();
+        self.broadcast_presence(presence, recipients).await;
+        self.recheck_sent_presence(session, presence, viewers);
+    }
+
     /// Sends presence to the recipients' sessions on peers only.
     pub fn send_presence_to_nodes(&self, presence: &Stanza, to: &[Jid]) {
         self.router.forwarder.send_presence_to_nodes(presence, to);

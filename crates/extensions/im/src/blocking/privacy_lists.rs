@@ -11,6 +11,8 @@ mod lease;
 mod rules;
 mod stored;
 
+use std::sync::Arc;
+
 use protocol::{
     Condition, Element, Jid, StanzaError, ns,
     xep::privacy_lists::{PrivacyRequest, Rule},
@@ -317,7 +319,7 @@ async fn activate(request: &Request, active: Active) -> IqResult {
     if session.set_invisible(is_invisible)
         && let Some(presence) = session.presence()
     {
-        let offline = unavailable(&session.jid);
+        let offline = Arc::new(unavailable(&session.jid));
         broadcast(&request.cx, session, if is_invisible { &offline } else { &presence }).await;
         if is_invisible {
             crate::presence::record_last_logout(&request.cx, &session.account, "");

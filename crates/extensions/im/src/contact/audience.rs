@@ -13,12 +13,7 @@ const COPY_COST_DIVISOR: usize = 16;
 
 /// Returns whether `other` may see the account's presence. An account can always see its own.
 pub(crate) fn may_see(account: &Account, other: &Jid) -> bool {
-    let is_blocked = || {
-        account
-            .loaded_profile()
-            .is_none_or(|profile| profile.blocked().matches(other))
-    };
-    other.bare_str() == account.jid.as_str() || (account.shares_presence_with(other.bare_str()) && !is_blocked())
+    other.bare_str() == account.jid.as_str() || account.may_show_presence_to(other)
 }
 
 /// Returns whether `reader` may read the account's vCard. Does not check blocklists.
@@ -54,15 +49,15 @@ pub(crate) fn is_visible_to(cx: &Context, account: &Jid, viewer: &Jid) -> bool {
 }
 
 /// Sends a session's presence to the bare JID of every contact allowed to see it (RFC 6121 §4.2.2).
-pub(crate) async fn broadcast(cx: &Context, session: &Session, presence: &Stanza) {
+pub(crate) async fn broadcast(cx: &Context, session: &Session, presence: &Arc<Stanza>) {
     let watchers = cx.watchers(&session.account);
     session.add_cost(broadcast_cost(presence, watchers.len()));
     if presence.kind == Kind::Presence(PresenceType::Unavailable) {
         session.viewers.take(&watchers);
+        cx.broadcast_presence(presence, watchers).await;
     } else {
-        session.viewers.add(&watchers);
+        cx.broadcast_snapshot(session, presence, &watchers).await;
     }
-    cx.broadcast_presence(presence, watchers).await;
 }
 
 /// Returns the rate limit cost, in bytes, of sending `presence` to `copies` contacts.
@@ -84,6 +79,7 @@ pub(crate) async fn show_local_presence(cx: &Context, account: &Account, to: &Ji
     for session in available_sessions(cx, &account.jid) {
         if let Some(presence) = reveal_to(&session, to) {
             cx.send(copy_addressed_to(&presence, to)).await;
+            cx.recheck_sent_presence(&session, &presence, [to]);
         }
     }
 }
@@ -124,8 +120,16 @@ pub(crate) async fn hide_session(cx: &Context, session: &Session, to: &Jid) {
         return;
     }
     for viewer in session.viewers.take([to]) {
-        cx.send(unavailable(&session.jid).to(viewer)).await;
+        cx.send(unavailable(&session.jid).to(viewer.clone())).await;
+        cx.recheck_hidden_presence(session, [&viewer]);
     }
+}
+
+/// Sends unavailable presence to those `former_watchers` who have seen the session.
+pub(crate) async fn hide_from(cx: &Context, session: &Session, former_watchers: &[Jid]) {
+    let viewers = session.viewers.take(former_watchers);
+    cx.broadcast_presence(&unavailable(&session.jid), viewers.clone()).await;
+    cx.recheck_hidden_presence(session, &viewers);
 }
 
 /// Hides the session from viewers who have lost access, for when a [`hide_presence`] request may never reach it.
@@ -158,13 +162,11 @@ pub(crate) async fn update_watchers(cx: &Context, account: &Account, before: &Pr
     let old = cx.watchers_for_profile(account, before);
     let new = cx.watchers(account);
     let hidden: Vec<Jid> = old.difference(&new).cloned().collect();
-    let shown: Vec<Jid> = new.difference(&old).cloned().collect();
+    let shown: HashSet<Jid> = new.difference(&old).cloned().collect();
     for session in cx.local_sessions(&account.jid) {
-        cx.broadcast_presence(&unavailable(&session.jid), session.viewers.take(&hidden))
-            .await;
+        hide_from(cx, &session, &hidden).await;
         if let Some(presence) = session.visible_presence() {
-            session.viewers.add(&shown);
-            cx.broadcast_presence(&presence, shown.clone()).await;
+            cx.broadcast_snapshot(&session, &presence, &shown).await;
         }
     }
 }
@@ -220,6 +222,7 @@ pub(crate) async fn fetch_presence(cx: &Context, session: &Session, contacts: &H
                 && let Some(presence) = reveal_to(&other, &session.jid)
             {
                 send_to_session(session, copy_addressed_to(&presence, &session.jid));
+                cx.recheck_sent_presence(&other, &presence, [&session.jid]);
             }
         }
     }

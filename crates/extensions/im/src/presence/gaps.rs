@@ -65,6 +65,7 @@ async fn exchange_all(cx: &Context, session: &Session) {
 
     if let Some(presence) = session.presence() {
         super::send_to_own_sessions(cx, account, &presence);
+        cx.recheck_sent_presence(session, &presence, [&account.jid]);
         if !session.is_invisible() {
             broadcast(cx, session, &presence).await;
         }

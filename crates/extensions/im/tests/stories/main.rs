@@ -45,6 +45,7 @@ mod shared_blocklists;
 mod shared_rosters;
 mod spam;
 mod stages;
+mod stale_presence;
 mod stanza_ids;
 mod strangers;
 mod subscription;

@@ -195,23 +195,24 @@ async fn try_reload(engine: &Engine, cx: &Context, account: &Arc<Account>) -> Re
     let ctx = engine.request_context(cx, &owner, owner_actor(account), None).await?;
     let metadata = last_payload(&ctx, ns::AVATAR_METADATA).await?;
     let id = metadata.as_ref().and_then(avatar::current_id);
-    for presence in rebroadcast_presence(engine, &ctx, id).await {
+    if let Some(presence) = rebroadcast_presence(engine, &ctx, id).await {
         cx.send(presence).await;
     }
     Ok(())
 }
 
-/// Rebroadcasts the presence of the account's local sessions if the avatar hash has changed. Returns the copies for the
-/// account's own clients.
-async fn rebroadcast_presence(engine: &Engine, ctx: &RequestContext<'_>, id: Option<&str>) -> Vec<Stanza> {
+/// Rebroadcasts the presence of the account's local sessions if the avatar hash has changed. Returns the account's own
+/// copy of the requester's presence, which follows the response.
+async fn rebroadcast_presence(engine: &Engine, ctx: &RequestContext<'_>, id: Option<&str>) -> Option<Stanza> {
     let cx = ctx.cx;
     let account = &ctx.owner.jid;
     let id = id_for_presence(ctx, id).await;
     let sessions = cx.local_sessions(account);
-    let mut own_copies = Vec::new();
     if sessions.is_empty() || !engine.avatars.set(account, id) {
-        return own_copies;
+        return None;
     }
+
+    let mut requester_copy = None;
     for session in sessions {
         if id.is_some() && advertised_id(&session).as_deref() == id {
             continue;
@@ -223,12 +224,17 @@ async fn rebroadcast_presence(engine: &Engine, ctx: &RequestContext<'_>, id: Opt
         };
         if !session.is_invisible() {
             let watchers = cx.watchers(&session.account);
-            session.viewers.add(&watchers);
-            cx.broadcast_presence(&presence, watchers).await;
+            cx.broadcast_snapshot(&session, &presence, &watchers).await;
         }
-        own_copies.push(Stanza::clone(&presence).to(account.clone()));
+        let own_copy = Stanza::clone(&presence).to(account.clone());
+        if session.jid == ctx.actor.jid {
+            requester_copy = Some(own_copy);
+        } else {
+            cx.send(own_copy).await;
+            cx.recheck_sent_presence(&session, &presence, [account]);
+        }
     }
-    own_copies
+    requester_copy
 }
 
 /// Returns whether the sender may see the vCard photo, which requires read access to the avatar data node.

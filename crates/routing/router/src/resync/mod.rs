@@ -25,6 +25,7 @@ mod early_presence;
 pub(crate) mod gaps;
 mod logins;
 mod moves;
+mod overtaken;
 pub(crate) mod presence;
 mod profiles;
 
