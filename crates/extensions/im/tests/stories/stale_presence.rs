@@ -82,7 +82,7 @@ fn last_status(romeo: &mut Client) -> Option<String> {
         .filter(|it| matches!(it.kind, Kind::Presence(_)))
         .last()
         .unwrap();
-    let status = || last.find("status", ns::CLIENT).unwrap().text().to_string();
+    let status = || last.find("status", ns::CLIENT).unwrap().text();
     (last.kind == Kind::Presence(PresenceType::Available)).then(status)
 }
 
