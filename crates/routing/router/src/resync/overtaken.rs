@@ -23,7 +23,7 @@ impl Context {
         viewers: impl IntoIterator<Item = &'a Jid>,
     ) {
         // Only its new node knows the state of a session that has moved.
-        let current = session.presence().filter(|_| !session.has_moved());
+        let current = if session.has_moved() { None } else { session.presence() };
         let is_available = current.is_some();
         let is_visible = !session.is_invisible();
         let has_changed = current.is_none_or(|current| !Arc::ptr_eq(&current, sent));
